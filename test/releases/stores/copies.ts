@@ -186,15 +186,15 @@ const reportedComparisons: Store<number> = {
   },
 };
 
-/** Runs a statement, and resolves with the number of rows that a watermark collects afterwards. */
-async function collectedAfter(site: Site, statement: string): Promise<number> {
+/** Runs statements, and resolves with the number of rows that a watermark collects afterwards. */
+async function collectedAfter(site: Site, ...statements: string[]): Promise<number> {
   const { sqlTable, synchronize, syncSchema } = await import('@quorate/outbox-and-event-sync/sync');
   const own = {
     name: 'app',
     migrations: [{ id: 1, name: 'tables', sql: { postgres: ['marked', 'copied'].map(table) } }],
   };
   const db = await site.database('postgres', syncSchema, own);
-  await db.query(statement);
+  for (const statement of statements) await db.query(statement);
   const from = sqlTable({ db, table: 'marked', watermark: 'name', onError: () => undefined });
   return (await synchronize({ name: 'marked', from, to: sqlTable({ db, table: 'copied' }) })).collected;
 }
@@ -206,6 +206,19 @@ const nullMarks: Store<number> = {
   write: (site) => collectedAfter(site, 'insert into marked values (1, null), (2, null)'),
   async read(site) {
     assert.equal(await collectedAfter(site, `update marked set name = 'one' where id = 1`), 1);
+  },
+};
+
+/** The record of the table that a watermark has filled. The reader finds another table in its place. */
+const tableRecords: Store<number> = {
+  name: 'copy-table-records',
+  since: 11,
+  goldenOnly: true,
+  write: (site) => collectedAfter(site, `insert into marked values (1, 'a'), (2, 'b')`),
+  async read(site) {
+    const statements = ['drop table copied', table('copied'), `insert into marked values (3, 'c')`];
+    // The new row is collected twice: before the copy asks for all rows, and among them.
+    assert.equal(await collectedAfter(site, ...statements), 4);
   },
 };
 
@@ -260,4 +273,11 @@ const mysqlPosition: Store = {
   },
 };
 
-export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons, nullMarks, mysqlPosition];
+export const copyStores: Store[] = [
+  checkpoints,
+  comparisons,
+  reportedComparisons,
+  nullMarks,
+  mysqlPosition,
+  tableRecords,
+];

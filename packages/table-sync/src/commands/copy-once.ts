@@ -1,5 +1,5 @@
 /** `sync --tables`: loads, compares and repairs tables, and ends. */
-import { OutboxError, sqlTable, synchronize, syncSchema } from '@quorate/table-sync';
+import { OutboxError, sqlTable, synchronize, syncSchema, type TableOptions } from '@quorate/table-sync';
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { parentsFirst, withPlaceholders } from '@quorate/sql/internal';
@@ -9,7 +9,7 @@ import { repairTables } from '../compare/repair-tables.js';
 import { isKeyConflict, TableRepair } from '../compare/table-repair.js';
 import { foreignKeysTo } from '../tables/foreign-keys.js';
 import { useExactText } from '../tables/statements.js';
-import { type Naming, Table } from '../tables/table.js';
+import { keyColumns, type Naming, Table } from '../tables/table.js';
 import { isRefusal } from '../targets/refusals.js';
 import { SCAN_TIMEOUT_MS } from '../targets/sql-table.js';
 import { progressBar, type Show } from './follow.js';
@@ -37,6 +37,13 @@ const BATCH_SIZE = 2_000;
 
 const read = (db: SqlDatabase, naming: Naming): Promise<Table> =>
   db.transaction((tx) => Table.read(tx, naming));
+
+/** A table without a primary key takes the other side's key, or the one that MySQL uses in its place, if it is unique there. */
+function keyedAlike(original: Table, target: Table): [Table, Table] {
+  const keys = [original, target].map(({ layout }) => layout.impliedKey ?? layout.primaryKey);
+  const key = keyColumns(undefined, keys.find(({ length }) => length > 0) ?? []);
+  return [original.keyedBy(key), target.keyedBy(key)];
+}
 
 /** One run of the command. */
 export class CopyOnce {
@@ -91,11 +98,20 @@ export class CopyOnce {
     const only =
       (await read(source, names(source))).layout.isInherited &&
       (await read(copy, names(copy))).layout.isInherited;
-    const original = await read(source, { ...names(source), only });
-    const target = await read(copy, { ...names(copy), only });
+    const [original, target] = keyedAlike(
+      await read(source, { ...names(source), only }),
+      await read(copy, { ...names(copy), only }),
+    );
+    const naming = (db: SqlDatabase, { naming: { key } }: Table): TableOptions => ({
+      ...names(db),
+      db,
+      only,
+      timeoutMs,
+      ...(key !== undefined && { key }),
+    });
     if (!dryRun) target.checkNoTriggers();
-    const from = sqlTable({ db: this.#reader, ...names(source), only, timeoutMs, batchSize: BATCH_SIZE });
-    const to = sqlTable({ db: copy, ...names(copy), only, timeoutMs });
+    const from = sqlTable({ ...naming(source, original), db: this.#reader, batchSize: BATCH_SIZE });
+    const to = sqlTable(naming(copy, target));
     const options = { from, to, dryRun, maxRemovedShare, keepExtra: false, timeoutMs: this.#scanMs };
     return { id, original, target, repair: new TableRepair(options, target), copied: 0 };
   }

@@ -11,7 +11,7 @@ import type { MysqlColumn } from './mysql-ddl.js';
 /** The answers. */
 export interface Inspection {
   readonly server: Server;
-  /** The tables that can be read and have a primary key. */
+  /** The tables that can be read and have a key. */
   readonly tables: readonly {
     readonly definition: TableDefinition;
     readonly columns: readonly MysqlColumn[];
@@ -50,7 +50,18 @@ async function readColumns(connection: SourceConnection, table: TableDefinition)
       table.name,
     ]);
   const details = await select('collation_name, is_nullable', `columns where ${OURS}`);
-  const key = await select('seq_in_index, sub_part', `statistics where ${OURS} and index_name = 'PRIMARY'`);
+  const parts = await select(
+    'seq_in_index, sub_part, index_name',
+    `statistics where ${OURS} and non_unique = 0`,
+  );
+  const partsOf = (index: unknown): typeof parts => parts.filter(([, , , one]) => one === index);
+  const isKey = (some: typeof parts): boolean =>
+    some.length === table.key.length &&
+    some.every(
+      ([name, , prefix, index]) =>
+        (index === 'PRIMARY' || prefix === null) && table.key.some((one) => one.name === name),
+    );
+  const key = ['PRIMARY', ...parts.map(([, , , index]) => index)].map(partsOf).find(isKey) ?? [];
   return table.columns.map(({ name, quoted, type }) => {
     const [, collation, nullable] = details.find(([one]) => one === name) ?? [];
     const [, place, prefix = null] = key.find(([one]) => one === name) ?? [];

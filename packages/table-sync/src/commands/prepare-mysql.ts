@@ -20,6 +20,7 @@ import {
 import { type Inspection, inspectSource } from './mysql-source.js';
 import {
   type CopyNames,
+  crossedKeyObstacles,
   indexNotes,
   obstaclesOf,
   ownNameNote,
@@ -51,6 +52,7 @@ const POSTGRES_LIMITS: readonly (readonly [RegExp, string])[] = [
 /** Compares the copy with the named tables. */
 export async function prepareMysqlCopy(
   connect: () => unknown,
+  original: SqlDatabase,
   copy: SqlDatabase,
   { name, tables: names = [] }: CopyNames,
 ): Promise<Preparation> {
@@ -74,7 +76,7 @@ export async function prepareMysqlCopy(
       continue;
     }
     const path = tablePath(copy.dialect, table, undefined);
-    const existing = await readCopy(copy, naming);
+    const existing = await readCopy(copy, naming, described.key);
     if (existing instanceof Table) {
       const has = (column: string): boolean => existing.layout.columns.some((one) => one.name === column);
       for (const column of columns.filter((one) => !has(one.name))) {
@@ -85,6 +87,7 @@ export async function prepareMysqlCopy(
       }
       const present = { ...described, columns: described.columns.filter(has), generated: [] };
       obstacles.push(...(await obstaclesOf(copy, existing, present, position === undefined)));
+      obstacles.push(...(await crossedKeyObstacles(original, undefined, existing, described)));
       notes.push(...(await indexNotes(copy, existing)));
       followed.push({ table: existing, source: described });
     } else if (existing.code === 'TABLE_MISSING') {

@@ -3,6 +3,7 @@ import { OutboxError, sqlTables } from '@quorate/table-sync';
 import { describeError, errorCode } from '@quorate/runtime';
 import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import type { SourceTable } from '../contract.js';
+import { crossedKeys, crossedRow } from '../tables/crossed-keys.js';
 import { foreignKeysTo, indexAdvice } from '../tables/foreign-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
 import { idOf } from '../tables/log-table.js';
@@ -102,7 +103,7 @@ export async function prepareCopy(
     }
     const path = tablePath(dialect, naming.table, naming.schema);
     const columns = table.columns.filter(({ isSent }) => isSent || dialect === 'postgres');
-    const existing = await readCopy(copy, naming);
+    const existing = await readCopy(copy, naming, described.key);
     if (existing instanceof Table) {
       const lacking = columns.filter(
         ({ name, isSent }) => isSent && !existing.layout.columns.some((one) => one.name === name),
@@ -113,6 +114,8 @@ export async function prepareCopy(
       );
       const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
       obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
+      if (table.isReadable)
+        obstacles.push(...(await crossedKeyObstacles(source, table.schema, existing, described)));
       notes.push(...(await indexNotes(copy, existing)));
     } else if (existing.code === 'TABLE_MISSING') {
       added.push(...columns);
@@ -170,13 +173,31 @@ export const ownNameNote = (id: string): string =>
   `${id} is not copied, because the copy needs a table of that name for itself`;
 
 /** A table of the copy, or the reason why it cannot be used. */
-export function readCopy(copy: SqlDatabase, naming: Naming): Promise<Table | OutboxError> {
+export function readCopy(
+  copy: SqlDatabase,
+  naming: Naming,
+  key: readonly string[],
+): Promise<Table | OutboxError> {
   return copy
-    .transaction((tx) => Table.read(tx, naming))
+    .transaction(async (tx) => (await Table.read(tx, naming)).keyedBy(key))
     .catch((error: unknown) => {
       if (!(error instanceof OutboxError)) throw error;
       return error;
     });
+}
+
+/** The obstacle of a copy whose key is another column than the source's, if a row of the source has two values in them. */
+export async function crossedKeyObstacles(
+  source: SqlDatabase,
+  schema: string | undefined,
+  copy: Table,
+  described: SourceTable,
+): Promise<string[]> {
+  const keys = crossedKeys(copy, described);
+  if (keys === undefined) return [];
+  const naming = { table: described.name, schema, only: true };
+  const error = await source.transaction(async (tx) => crossedRow(tx, await Table.read(tx, naming), keys));
+  return error === undefined ? [] : [error.message];
 }
 
 /** A note for each foreign key to a table that lacks an index. */

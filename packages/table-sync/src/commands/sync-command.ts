@@ -128,7 +128,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         const preparation = isMysql
           ? await (
               await import('./prepare-mysql.js')
-            ).prepareMysqlCopy(await mysqlConnector(from), target, names)
+            ).prepareMysqlCopy(await mysqlConnector(from), original, target, names)
           : await prepareCopy(original, target, names);
         return present(preparation, 'json' in values, output);
       }

@@ -1,6 +1,7 @@
 /** Finds the keys in which two tables differ, with traffic in proportion to their number. */
 import type { SqlRow } from '@quorate/sql';
 import { type Column, sameValue } from '../tables/columns.js';
+import { crossedKeys, crossedRow } from '../tables/crossed-keys.js';
 import { CONTENTS, type Contents, type SqlTable } from '../targets/sql-table.js';
 import {
   ALL_KEYS,
@@ -70,6 +71,10 @@ export async function findDifferences({
     (await ofCopy.describe()).checkReadable(),
   ];
   const pairs = comparedColumns(original, copied, compare ?? (ofCopy.isMerged ? 'versions' : 'values'));
+  const crossed = crossedKeys(copied, original.describe());
+  const refusal =
+    crossed && (await ofSource.scan((tx) => crossedRow(tx, original, crossed), timeoutMs, signal));
+  if (refusal !== undefined) throw refusal;
   const source: Side = { contents: ofSource, table: original, columns: pairs.map(([column]) => column) };
   const copy: Side = { contents: ofCopy, table: copied, columns: pairs.map(([, column]) => column) };
   const found: Differences = {

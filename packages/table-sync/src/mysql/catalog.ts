@@ -22,7 +22,7 @@ export interface TableDefinition extends TableName {
   /** The text of `show create table`. */
   readonly text: string;
   readonly columns: readonly SourceColumn[];
-  /** The primary key, in the order of a key's text. */
+  /** The primary key, or the unique key that the server uses in its place, in the order of a key's text. */
   readonly key: readonly SourceColumn[];
   readonly foreignKeys: readonly DeclaredKey[];
   readonly hiddenColumns: number;
@@ -122,7 +122,12 @@ function obstaclesOf({ name, key, columns }: TableDefinition, type: string, engi
       ? []
       : unsuitable(`has the engine ${engine}, which has no snapshots; run \`alter table … engine = InnoDB\``);
   if (key.length === 0)
-    obstacles.push(new OutboxError('KEY_UNSUITABLE', `${name} has no primary key in the source; add one`));
+    obstacles.push(
+      new OutboxError(
+        'KEY_UNSUITABLE',
+        `${name} has no primary key in the source; add one, or a unique key on whole columns that are not null`,
+      ),
+    );
   for (const column of key.filter(({ logged }) => logged === undefined))
     obstacles.push(
       new OutboxError(
@@ -159,11 +164,12 @@ async function readTable(
     `tables where ${OURS}`,
   );
   const [[, text] = []] = type === 'VIEW' ? [] : await connection.query(`show create table ${path}`);
-  const primary = await select('column_name', `statistics where ${OURS} and index_name = 'PRIMARY'`);
   const found = await select(
-    'column_name, column_type, extra, character_set_name',
+    'column_name, column_type, extra, character_set_name, column_key',
     `columns where ${OURS} order by ordinal_position`,
   );
+  // Without a primary key, the server marks the first unique key on whole columns that are not null, and logs rows by that one.
+  const primary = found.flatMap(([column = '', , , , key]) => (key === 'PRI' ? [column] : []));
   const columns: SourceColumn[] = [];
   for (const [index, [columnName = '', columnType = '', extra = '', charset = '']] of found.entries()) {
     if (!charsets.has(charset)) charsets.set(charset, await readCharacters(connection, charset));
@@ -180,9 +186,7 @@ async function readTable(
     path,
     text: text ?? '',
     columns,
-    key: keyColumns(undefined, primary.flat()).flatMap((one) =>
-      columns.filter((column) => column.name === one),
-    ),
+    key: keyColumns(undefined, primary).flatMap((one) => columns.filter((column) => column.name === one)),
     foreignKeys: foreignKeysOf(text ?? '', schema),
     hiddenColumns: hashedKeysOf(text ?? ''),
     estimatedRows: Number(rows),

@@ -24,8 +24,8 @@ interface Emitter {
 
 /** The parts of `mysql2`'s connection with callbacks that are used here. */
 interface Driver extends Emitter {
-  readonly config: { compress?: boolean };
-  /** Undocumented. With TLS it is the secure socket. */
+  readonly config: { compress?: boolean; ssl?: unknown };
+  /** Undocumented. With TLS it is the secure socket, from version 3.14.4 on. */
   readonly stream: Duplex;
   query(statement: Statement): Emitter;
   execute(statement: Statement, values: readonly unknown[]): Emitter;
@@ -144,8 +144,15 @@ export class SourceConnection {
 
   /** Takes the socket from the driver, for a command that the driver does not know. */
   takeSocket(): Duplex {
+    const { config, stream } = this.driver;
+    if (Boolean(config.ssl) && !('encrypted' in stream))
+      throw new InvalidOptionError(
+        'connect',
+        'an older version',
+        'a connection of mysql2 3.14.4 or later, to read the log over TLS',
+      );
     this.idleSince = undefined;
-    return this.driver.stream.removeAllListeners('data');
+    return stream.removeAllListeners('data');
   }
 
   #send(sql: string, values: readonly unknown[] | undefined): Emitter {

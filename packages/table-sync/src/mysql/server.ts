@@ -26,7 +26,7 @@ type Variables = Readonly<Record<string, string | undefined>>;
 const VARIABLES =
   `version server_id server_uuid hostname port datadir lower_case_table_names log_bin binlog_format
   binlog_order_commits binlog_transaction_compression sync_binlog innodb_flush_log_at_trx_commit log_slave_updates
-  log_replica_updates gtid_mode gtid_slave_pos gtid_binlog_state wsrep_on`.split(/\s+/);
+  log_replica_updates gtid_mode gtid_slave_pos gtid_binlog_state wsrep_on binlog_storage_engine`.split(/\s+/);
 const ACCESS_DENIED = 1227;
 const MAX_LINEAGE = 16;
 
@@ -97,7 +97,8 @@ export async function inspectServer(connection: SourceConnection): Promise<Serve
 
 const UNORDERED = "the source's commits may overtake each other: run `set persist binlog_order_commits = ON`";
 
-function settingObstacles(variables: Variables): OutboxError[] {
+/** The settings under which the log cannot be followed, each with its cure. */
+export function settingObstacles(variables: Variables): OutboxError[] {
   const { log_bin, binlog_format = '', binlog_order_commits, binlog_transaction_compression } = variables;
   return [
     log_bin !== 'ON' &&
@@ -105,6 +106,8 @@ function settingObstacles(variables: Variables): OutboxError[] {
     binlog_format !== 'ROW' &&
       binlog_format !== '' &&
       `the source's binlog_format is ${binlog_format}: set it to ROW, and let the application reconnect`,
+    variables['binlog_storage_engine']?.toLowerCase() === 'innodb' &&
+      'the source keeps its log in InnoDB, in a format that cannot be read: start it without binlog_storage_engine, or follow a watermark instead',
     binlog_order_commits === 'OFF' && UNORDERED,
     binlog_transaction_compression === 'ON' &&
       "the source's log is compressed: run `set persist binlog_transaction_compression = OFF`, and let the application reconnect",

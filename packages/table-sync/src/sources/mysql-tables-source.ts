@@ -21,7 +21,7 @@ export interface MysqlTablesSourceOptions extends ErrorReportOptions {
    * REPLICATION CLIENT.
    */
   readonly connect: () => object | PromiseLike<object>;
-  /** The names of tables in that database. Each needs a primary key and the engine InnoDB. */
+  /** The names of tables in that database. Each needs the engine InnoDB, and a primary key or a unique key on whole columns that are not null. */
   readonly tables: readonly string[];
   /**
    * The milliseconds for which the source may be silent. The server also ends the connections of a process that has vanished

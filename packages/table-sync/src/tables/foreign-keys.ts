@@ -18,19 +18,21 @@ export interface ForeignKey {
   readonly scannedPages: number | null;
 }
 
+/** The planner expects ten elements of an array. For a join it expects hundreds of keys, and then compiles the statement for half a second. */
 const POSTGRES = `
-  select json_build_object('id', c.oid::text, 'table', c.relname, 'cascades', k.confdeltype = 'c',
+  select (select json_build_object('id', c.oid::text, 'table', c.relname, 'cascades', k.confdeltype = 'c',
     'schema', (select nspname from pg_namespace where oid = c.relnamespace and not pg_table_is_visible(c.oid)),
     'ownColumns', own.names, 'columns', ${columnNames('k.confrelid', 'k.confkey')},
     'scannedPages', (select sum(pg_relation_size(l.oid) / current_setting('block_size')::int) from pg_class l
       where l.oid = any (c.oid || array(select relid::oid from pg_partition_tree(c.oid))) and l.relkind = 'r' and not exists (
         select from pg_index i join pg_attribute a on a.attrelid = l.oid and a.attnum = i.indkey[0]
         where i.indrelid = l.oid and i.indisvalid and a.attname = any (own.names)
-          and (i.indpred is null or pg_get_expr(i.indpred, l.oid) = format('(%I IS NOT NULL)', a.attname)))))::text as found
-  from pg_constraint k join pg_class c on c.oid = k.conrelid, lateral (select ${columnNames('k.conrelid', 'k.conkey')} as names) as own
-  where k.conparentid = 0 and k.confrelid in (select $1::text::oid
-    union select relid::oid from pg_partition_tree($1::text::oid) union select relid::oid from pg_partition_ancestors($1::text::oid))
-  order by k.oid`;
+          and (i.indpred is null or pg_get_expr(i.indpred, l.oid) = format('(%I IS NOT NULL)', a.attname)))))::text
+    from pg_constraint k join pg_class c on c.oid = k.conrelid, lateral (select ${columnNames('k.conrelid', 'k.conkey')} as names) as own
+    where k.oid = wanted.id) as found
+  from unnest(array(select oid from pg_constraint where conparentid = 0 and confrelid in (select $1::text::oid
+    union select relid::oid from pg_partition_tree($1::text::oid) union select relid::oid from pg_partition_ancestors($1::text::oid)))) as wanted (id)
+  order by wanted.id`;
 
 /** A foreign key of a table, with the writes to its parent that change the table's rows. */
 export interface ChangingKey extends Pick<ForeignKey, 'ownColumns' | 'columns'> {

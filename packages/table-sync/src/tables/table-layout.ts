@@ -33,6 +33,8 @@ export interface Layout {
   /** Empty if it has none. */
   readonly primaryKey: readonly string[];
   readonly uniqueKeys: readonly (readonly string[])[];
+  /** In MySQL: the primary key, or the unique key that the server uses in its place. */
+  readonly impliedKey?: readonly string[];
   /** The `id`s of the tables that its foreign keys refer to. */
   readonly parents: readonly string[];
   /** The `id`s of the tables whose foreign keys refer to it. */
@@ -244,7 +246,7 @@ async function mysqlLayout(
   const [created = ''] = await readCreated(db, [{ table, schema }]);
   const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
   const columns = await select(
-    'column_name, column_type, extra, is_nullable',
+    'column_name, column_type, extra, is_nullable, column_key',
     'columns',
     `${ours} order by ordinal_position`,
   );
@@ -274,6 +276,7 @@ async function mysqlLayout(
   return {
     id: table,
     primaryKey: keyOf('PRIMARY'),
+    impliedKey: columns.flatMap(([name = '', , , , key]) => (key === 'PRI' ? [name] : [])),
     uniqueKeys: [...new Set(indexed.map(([name]) => name))].map(keyOf),
     parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
     children: references.flatMap(([child = '', parent]) => (parent === table ? [child] : [])),

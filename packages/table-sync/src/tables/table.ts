@@ -98,7 +98,7 @@ export class Table {
       );
     const names = this.key.map(({ name }) => name);
     const isUnique = layout.uniqueKeys.some((unique) =>
-      unique.every((name) => this.key.some((one) => this.#isNamed(one, name))),
+      unique.every((name) => this.key.some((one) => this.isNamed(one, name))),
     );
     // A view has no keys, and is trusted.
     if (!isUnique && layout.primaryKey.length > 0)
@@ -121,7 +121,15 @@ export class Table {
   }
 
   isNullable(column: Column): boolean {
-    return this.layout.nullable.some((name) => this.#isNamed(column, name));
+    return this.layout.nullable.some((name) => this.isNamed(column, name));
+  }
+
+  /** For a table without a primary key: the same table with `key`, if that is one of its unique keys. */
+  keyedBy(key: readonly string[]): Table {
+    const isKey = (unique: readonly string[]): boolean => unique.toSorted().join() === key.toSorted().join();
+    return this.key.length === 0 && this.layout.uniqueKeys.some(isKey)
+      ? new Table(this.dialect, { ...this.naming, key }, this.layout)
+      : this;
   }
 
   /** The same table with the columns that are not synchronised, too. */
@@ -171,7 +179,7 @@ export class Table {
   }
 
   column(name: string): Column {
-    const found = this.layout.columns.find((column) => this.#isNamed(column, name));
+    const found = this.layout.columns.find((column) => this.isNamed(column, name));
     if (found === undefined) throw this.#noColumn(name);
     return { ...found, name };
   }
@@ -190,7 +198,7 @@ export class Table {
     return { id: schema === 'public' ? name : `${schema}.${name}`, schema, name, key, columns };
   }
 
-  /** Refuses a source whose rows do not fill this table as it is meant to be. */
+  /** Refuses a source whose rows do not fill this table as it is meant to be. Keys of one column are judged by their values: see `crossedKeys`. */
   checkSource({ id, key, columns, generated = [] }: SourceTable): void {
     const own = this.key.map(({ name }) => name);
     if (key.length !== own.length || (key.length > 1 && key.join() !== own.join()))
@@ -210,7 +218,7 @@ export class Table {
           'Take it out of `columns`, or make the source send it',
       );
     const unfilled = generated.find(
-      (name) => !columns.includes(name) && this.writable.some((column) => this.#isNamed(column, name)),
+      (name) => !columns.includes(name) && this.writable.some((column) => this.isNamed(column, name)),
     );
     if (this.naming.columns === undefined && unfilled !== undefined)
       throw new OutboxError(
@@ -286,7 +294,8 @@ export class Table {
     );
   }
 
-  #isNamed(column: Column, name: string): boolean {
+  /** Whether the server takes `name` for that column's. */
+  isNamed(column: Column, name: string): boolean {
     return (
       column.name === name || (this.dialect === 'mysql' && column.name.toLowerCase() === name.toLowerCase())
     );

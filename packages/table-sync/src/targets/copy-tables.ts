@@ -5,7 +5,9 @@ import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Followed } from './copy-keys.js';
+import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
+import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';
 import { areCurrent, type Table } from '../tables/table.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
@@ -18,6 +20,8 @@ export class CopyTables implements Copy {
   readonly tables: readonly Table[];
   /** The `id`s of the source's tables that have no copy. */
   readonly leftOut: readonly string[];
+  /** Filled by {@link CopyTables.findCrossedKeys}. */
+  readonly crossed: Map<Table, CrossedKeys> = new Map();
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
 
@@ -47,6 +51,23 @@ export class CopyTables implements Copy {
       const table = this.byId.get(source.id);
       return table === undefined ? [] : { table, source };
     });
+  }
+
+  /** Notes the tables whose keys are crossed with the source's. `sharedKeyOf` tells the key that both once had. */
+  findCrossedKeys(sharedKeyOf: (id: string) => string | undefined): void {
+    for (const { table, source } of this.followed()) {
+      const keys = crossedKeys(table, source, sharedKeyOf(source.id) === table.key[0]?.name);
+      if (keys !== undefined) this.crossed.set(table, keys);
+    }
+  }
+
+  /** Refuses a row that would lose the value of its key. */
+  checkKeys(batch: ChangeBatch<SqlRow>): void {
+    for (const keys of this.crossed.values())
+      for (const change of batch.changes) {
+        const error = (change.table ?? keys.id) === keys.id ? crossedChange(keys, change) : undefined;
+        if (error !== undefined) throw refused(error, [keys.id]);
+      }
   }
 
   /** The same copy with a newer reading of some tables. */

@@ -85,6 +85,7 @@ class CopyWriter implements Writer {
     const copy = await this.#read(given);
     const batch = (this.#last = withoutTables(given, copy.leftOut));
     for (const table of copy.tables) this.hooks.check?.(table, batch);
+    copy.checkKeys(batch);
 
     if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
     else if (log === 'rows' && reset) {
@@ -197,10 +198,9 @@ class CopyWriter implements Writer {
     }
     const copy = new CopyTables(sources, await this.describe(tx, sources));
     this.#known = { key, copy };
-    // Only a transaction that holds the position may write the records.
-    if (reload !== undefined && more === true) return copy;
-    this.memory.known = this.#known;
     await checkRecords(this.writing, copy, batch);
+    // A reload has not saved its records yet.
+    if (reload === undefined || more !== true) this.memory.known = this.#known;
     return copy;
   }
 
@@ -305,7 +305,11 @@ class CopyWriter implements Writer {
     if (current.length > 0)
       throw differs(copy, current, 'its deletions would cascade to a table that is outdated');
     const skipped = outdated.filter(
-      (table) => table.key.length === 0 || unsafe.includes(table) || this.hooks.merge !== undefined,
+      (table) =>
+        table.key.length === 0 ||
+        copy.crossed.has(table) ||
+        unsafe.includes(table) ||
+        this.hooks.merge !== undefined,
     );
     const attempt = async (inner: SqlTransaction): Promise<Conflicts> => {
       const found = await apply(inner, skipped);

@@ -9,6 +9,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { listOf } from '../tables/statements.js';
 import { tablePath } from '../tables/table-layout.js';
 import type { Table } from '../tables/table.js';
+import { createInMysql } from '../tables/temporary-tables.js';
 import { differ, isDeleted, type LoadedTable, sameKey } from './loaded-table.js';
 import { isRefusal } from './refusals.js';
 
@@ -113,12 +114,12 @@ async function lift(
       ? reference.refers
       : `(${differ(referred)} and ${reference.refers})`;
   });
-  if (!isPostgres) await tx.query(`drop temporary table if exists ${path}`);
-  await tx.query(
-    `create temporary table ${path} as select ${[...key, ...own].map(({ quoted }) => `t.${quoted}`).join(', ')}
-     ${changed} ${harms.map((harm) => `and not ${harm}`).join(' ')}`,
-  );
-  if (isPostgres) await tx.query(`analyze ${path}`);
+  const select = `${[...key, ...own].map(({ quoted }) => `t.${quoted}`).join(', ')}
+     ${changed} ${harms.map((harm) => `and not ${harm}`).join(' ')}`;
+  if (isPostgres) {
+    await tx.query(`create temporary table ${path} as select ${select}`);
+    await tx.query(`analyze ${path}`);
+  } else await createInMysql(tx, path, select);
   await tx.query(
     isPostgres
       ? `delete from ${scope} as t using ${path} as s where ${sameKey(table)}`

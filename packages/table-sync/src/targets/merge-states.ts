@@ -13,6 +13,7 @@ import { verb } from '../tables/statements.js';
 import { tablePath } from '../tables/table-layout.js';
 import { keyOf } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
+import { createInMysql } from '../tables/temporary-tables.js';
 import { type CopyKeys, coversKey, type InnerKey, refers, staysInKey } from './copy-keys.js';
 import { spelledColumns } from './key-spelling.js';
 import { differ, type LoadedTable, sameKey } from './loaded-table.js';
@@ -228,7 +229,7 @@ async function firstUnchanged(
   if (tx.dialect === 'postgres' || !table.isTree)
     return firstKey(tx, table, 'c', `${join} where ${unchanged}`);
   // MySQL cannot read a temporary table twice in one statement.
-  const select = `select ${keyColumnsOf('c', table)} from ${join}`;
+  const select = `${keyColumnsOf('c', table)} from ${join}`;
   const path = await keepInMysql(tx, 'referring rows', select);
   const found = await firstKey(tx, table, 'c', `${path} as c where ${unchanged}`);
   await tx.query(`drop temporary table ${path}`);
@@ -237,8 +238,7 @@ async function firstUnchanged(
 
 async function keepInMysql(tx: SqlConnection, name: string, select: string): Promise<string> {
   const path = tablePath('mysql', name, undefined);
-  await tx.query(`drop temporary table if exists ${path}`);
-  await tx.query(`create temporary table ${path} ${select}`);
+  await createInMysql(tx, path, select);
   return path;
 }
 
@@ -253,9 +253,9 @@ function keepFormerValues(
     .flat()
     .map(
       ({ path }) =>
-        `select ${columnsOf('t', parent.columns)} from ${path} as s straight_join ${table.path} as t on ${sameKey(table)}`,
+        `${columnsOf('t', parent.columns)} from ${path} as s straight_join ${table.path} as t on ${sameKey(table)}`,
     );
-  return keepInMysql(tx, name, selects.join(' union all '));
+  return keepInMysql(tx, name, selects.join(' union all select '));
 }
 
 /** Gives keys their new spelling. The rows that refer to them still do, because the collation takes both spellings for the same. */

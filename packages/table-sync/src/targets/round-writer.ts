@@ -193,6 +193,7 @@ function withCure(error: unknown): unknown {
 
 /** The changes of each table that has some, parents first. Refuses keys that a table cannot keep. */
 function changesByTable(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
+  copy.checkKeys(batch);
   const byTable = new Map<Table, Change<SqlRow>[]>();
   for (const change of withoutTables(batch, copy.leftOut).changes) {
     const table = copy.tableOf(change);

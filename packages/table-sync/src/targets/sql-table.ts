@@ -266,12 +266,15 @@ export function sqlTable(options: TableOptions): SqlTable {
         // A column that the source gains may be new in the copy, too.
         const described = JSON.stringify(batch.tables);
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
-        const [source] = batch.repairable === undefined ? [] : (batch.tables ?? []);
-        if (source !== undefined && tx.dialect === 'mysql') await forgetIfAltered(tx);
+        const isFollowed = batch.repairable !== undefined;
+        if (isFollowed && tx.dialect === 'mysql') await forgetIfAltered(tx);
         return toWrite(tx, async (table) => {
           checkSources(table, batch);
-          if (source !== undefined)
-            await checkRecords(writing, new CopyTables([source], new Map([[source.id, table]])), batch);
+          const { tables: sources = [] } = batch;
+          const copy = new CopyTables(sources, new Map(sources.map(({ id }) => [id, table])));
+          if (isFollowed) await checkRecords(writing, copy, batch);
+          else copy.findCrossedKeys(() => undefined);
+          copy.checkKeys(batch);
           await clearTables(tx, [table], batch, {
             isTruncated: () => (batch.truncated ?? []).length > 0,
             onSlow: writing.onSlow,

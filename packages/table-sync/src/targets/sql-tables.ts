@@ -34,7 +34,7 @@ export interface SqlTablesOptions {
 
 /**
  * The target for `pgTablesSource` and `mysqlTablesSource`. Each transaction of the source is stored whole and in order, so foreign keys hold. The
- * tables must exist with the source's primary keys, be empty at first, and be written by nobody else. A table whose copy would be
+ * tables must exist with the source's keys, be empty at first, and be written by nobody else. A table whose copy would be
  * the target's own `sync_position` or `quorate_migration` is left out.
  *
  * A table that is loaded again is merged into its rows, so a row that the source still has is never deleted. That needs the right
@@ -53,7 +53,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     try {
       const naming = { ...copyOf(source), only: true };
       if (await isOwnTable(tx, db, naming)) return undefined;
-      const table = await Table.read(tx, naming);
+      const table = (await Table.read(tx, naming)).keyedBy(source.key);
       // A table that waits is not written. Only its foreign keys matter.
       if (source.waiting === true) return table;
       table.checkSource(source);

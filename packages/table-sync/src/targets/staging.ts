@@ -16,6 +16,7 @@ import { isUnfitValue } from './refusals.js';
 import { listOf } from '../tables/statements.js';
 import { insertRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
+import { createInMysql } from '../tables/temporary-tables.js';
 
 interface Staged {
   readonly scratch: Table;
@@ -37,14 +38,14 @@ async function createScratch(
   tx: SqlConnection,
   table: Table,
   label: string,
-  index: 'primary key' | 'index',
+  index: 'primaryKey' | 'index',
 ): Promise<Table> {
   const scratch = table.scratch(
     `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label})`,
   );
   const { path, columns, key } = scratch;
   if (tx.dialect === 'postgres') {
-    const isUnique = index === 'primary key';
+    const isUnique = index === 'primaryKey';
     const definitions = [
       ...columns.map(({ quoted, type }) => `${quoted} ${type}`),
       ...(isUnique && key.length > 0 ? [`primary key (${listOf(key)})`] : []),
@@ -52,12 +53,8 @@ async function createScratch(
     await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
     if (!isUnique) await tx.query(`create index on ${path} (${listOf(key)})`);
   } else {
-    // A rollback leaves the table on the pool's connection.
-    await tx.query(`drop temporary table if exists ${path}`);
-    const keys = key.length === 0 ? '' : `(${index} (${await indexedParts(tx, table)}))`;
-    await tx.query(
-      `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
-    );
+    const keys = key.length === 0 ? {} : { [index]: await indexedParts(tx, table) };
+    await createInMysql(tx, path, `${listOf(columns)} from ${table.path} limit 0`, keys);
   }
   return scratch;
 }
@@ -102,7 +99,7 @@ export class Staging {
   }
 
   async #include(tx: SqlConnection, copy: CopyTables, table: Table): Promise<Staged> {
-    const scratch = await createScratch(tx, table, `load ${this.staged.size}`, 'primary key');
+    const scratch = await createScratch(tx, table, `load ${this.staged.size}`, 'primaryKey');
     const { key, version } = scratch;
     const staged = {
       scratch,

@@ -1,61 +1,99 @@
 /** What a run remembers of the tables that it has filled, to notice one that no longer has the rows which the position claims. */
-import type { SqlRow } from '@quorate/sql';
+import type { SqlConnection, SqlRow } from '@quorate/sql';
 import type { ChangeBatch } from '../contract.js';
 import { CopyDiffersError } from '../errors.js';
+import { crossedRow } from '../tables/crossed-keys.js';
 import type { Table } from '../tables/table.js';
 import type { CopyTables } from './copy-tables.js';
+import { refused } from './refusals.js';
 import type { Writing } from './sql-target.js';
 
-/** By the `id` of each table. See `docs/reference/formats.md`. */
-type Records = Readonly<Record<string, { readonly created: string } | undefined>>;
+type Batch = ChangeBatch<SqlRow>;
+
+/** See `docs/reference/formats.md`. */
+interface TableRecord {
+  /** That of the table's layout. */
+  readonly created: string;
+  /** The last key of one column that source and copy both had. */
+  readonly sharedKey?: string | undefined;
+}
+
+/** By the `id` of each table. */
+type Records = ReadonlyMap<string, TableRecord>;
 
 /**
  * Compares a new reading of the catalog with the run's records, and saves it. Throws `COPY_DIFFERS` for the tables that have to be
- * read again, unless the batch does that, or its source cannot. The transaction must hold the position.
+ * read again, unless the batch does that, or its source cannot.
  */
-export async function checkRecords(
-  { tx, note, records }: Writing,
-  copy: CopyTables,
-  batch: ChangeBatch<SqlRow>,
-): Promise<void> {
-  const { log, reset, repairable, reload, states, outdated = [] } = batch;
-  const loaded = [...outdated, ...(reload?.tables ?? []), ...(states?.whole ?? [])];
-  const refuse = (tables: readonly Table[], reason: string): void => {
-    if (tables.length === 0) return;
-    throw new CopyDiffersError(
-      tables.map((table) => copy.idOf(table)),
-      reason,
-    );
-  };
-
+export async function checkRecords(writing: Writing, copy: CopyTables, batch: Batch): Promise<void> {
+  const { tx, records } = writing;
   const saved = (await records.read()) ?? '';
-  const before = (saved.startsWith('{') ? JSON.parse(saved) : {}) as Records;
-  const mayReload = log === 'rows' ? reset !== true : (repairable ?? reload ?? states) !== undefined;
-  const recreated: Table[] = [];
-  for (const table of mayReload ? copy.tables : []) {
-    const id = copy.idOf(table);
-    const { created = table.layout.created } = before[id] ?? {};
-    if (created === table.layout.created || loaded.includes(id)) continue;
-    // A table that was restored, or altered in MySQL, has kept its rows. In PostgreSQL, a write that has waited for the new table
-    // may have given it some; only a copy of MySQL has no checksums to find that.
-    const isSuspect = states !== undefined && tx.dialect === 'postgres';
-    if (isSuspect || (await tx.query(`select 1 from ${table.scope} limit 1`)).rowCount === 0)
-      recreated.push(table);
-  }
-  refuse(recreated, 'the table was created again in the copy');
+  const before: Records = new Map(
+    Object.entries(saved.startsWith('{') ? (JSON.parse(saved) as Record<string, TableRecord>) : {}),
+  );
+  copy.findCrossedKeys((id) => before.get(id)?.sharedKey);
+  // Only a transaction that holds the position may write.
+  if (batch.reload !== undefined && batch.more === true) return;
 
-  const [converted, converting] = [(await note.read()) ?? '{}', copy.conversions()];
+  const loaded = [batch.outdated, batch.reload?.tables, batch.states?.whole].flat();
+  const kept = copy.tables.filter((table) => !loaded.includes(copy.idOf(table)) && !copy.isWaiting(table));
+  if (batch.log === 'changes') await checkStoredKeys(tx, copy, kept);
+  const recreated = kept.filter(
+    (table) => ![undefined, table.layout.created].includes(before.get(copy.idOf(table))?.created),
+  );
+  askAgain(copy, await unfilled(tx, recreated, batch), 'the table was created again in the copy');
+  await checkConversions(writing, copy, batch);
+
+  const now = new Map(copy.sources.map(({ id }) => [id, before.get(id)]));
+  for (const { table, source } of copy.followed()) {
+    const { id, key } = source;
+    const isShared = key.length === 1 && table.key.some((column) => table.isNamed(column, key[0] ?? ''));
+    const sharedKey = isShared ? table.key[0]?.name : before.get(id)?.sharedKey;
+    now.set(id, { created: table.layout.created, sharedKey });
+  }
+  const text = JSON.stringify(Object.fromEntries(now));
+  if (text !== saved) await records.save(text);
+}
+
+function askAgain(copy: CopyTables, tables: readonly Table[], reason: string): void {
+  const ids = tables.map((table) => copy.idOf(table));
+  if (ids.length > 0) throw new CopyDiffersError(ids, reason);
+}
+
+/** A deletion has nothing but its key, so the rows that it may find are checked beforehand. */
+async function checkStoredKeys(tx: SqlConnection, copy: CopyTables, tables: readonly Table[]): Promise<void> {
+  for (const table of tables) {
+    const keys = copy.crossed.get(table);
+    const error = keys && (await crossedRow(tx, table, keys));
+    if (error !== undefined) throw refused(error, [copy.idOf(table)]);
+  }
+}
+
+/** Those of some new tables that lack their rows, if the source can send them again. One that was restored, or altered in MySQL, has them. */
+async function unfilled(
+  tx: SqlConnection,
+  tables: readonly Table[],
+  batch: Batch,
+): Promise<readonly Table[]> {
+  const { log, reset, repairable, reload, states } = batch;
+  if (log === 'rows' ? reset === true : (repairable ?? reload ?? states) === undefined) return [];
+  // In PostgreSQL, a write that has waited for the new table may have given it rows. A copy of MySQL has no checksums to find that.
+  if (states !== undefined && tx.dialect === 'postgres') return tables;
+  const empty: Table[] = [];
+  for (const table of tables)
+    if ((await tx.query(`select 1 from ${table.scope} limit 1`)).rowCount === 0) empty.push(table);
+  return empty;
+}
+
+async function checkConversions({ note }: Writing, copy: CopyTables, batch: Batch): Promise<void> {
+  const { log, repairable, reload, states, outdated = [] } = batch;
+  const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
+  const loaded = [...outdated, ...(states?.whole ?? [])];
   if (repairable === true || reload !== undefined || (states !== undefined && log === 'changes'))
-    refuse(
-      copy
-        .retypedSince(converted)
-        .filter((table) => ![...outdated, ...(states?.whole ?? [])].includes(copy.idOf(table))),
+    askAgain(
+      copy,
+      copy.retypedSince(before).filter((table) => !loaded.includes(copy.idOf(table))),
       "a column that had another type than the source's was altered",
     );
-  if (converting !== converted) await note.save(converting);
-
-  const now = JSON.stringify(
-    Object.fromEntries(copy.tables.map((table) => [copy.idOf(table), { created: table.layout.created }])),
-  );
-  if (now !== saved) await records.save(now);
+  if (now !== before) await note.save(now);
 }

@@ -141,7 +141,7 @@ export function copyBy(member: Member, ends: Ends, tables: readonly string[], op
   const reports: string[] = [];
   const onError = (error: Error) => void reports.push(error.message);
   const log = member.isLog ? logCopy(member, ends, tables, name, options, onError) : undefined;
-  const pairs = tables.map((table) => ({
+  const pairs = (member.isLog ? [] : tables).map((table) => ({
     from: sqlTable({ db: source.db, table, ...(member.path === 'watermark' && { watermark }) }),
     to: sqlTable({ db: copy.db, table, onError, ...options.target }),
     ...checks,

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cuttingRelay, type Instance, isolated } from '@quorate/testing';
 import { Authority } from '@quorate/testing/certificates';
+import { createConnection as connectWithOldest } from 'mysql2-oldest/promise';
 import { createConnection } from 'mysql2/promise';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import {
@@ -138,6 +139,12 @@ it('reads the log over TLS', async () => {
   await source.sql('update item set n = 9');
   await expectEqual(source, copy, ITEMS);
   expect(run.codes()).toEqual([]);
+
+  await run.close();
+  const old = followMysql(source, copy, ['item'], {
+    connect: () => connectWithOldest({ uri: source.readerUrl, ssl: { ca: authority.pem } }),
+  });
+  await expect.poll(old.messages).toMatch(/INVALID_OPTION.*mysql2 3\.14\.4 or later/);
 });
 
 it('copies transactions of a million rows with a heap of 256 MB', async () => {
