@@ -23,15 +23,24 @@ export interface Plan {
   readonly holds: { readonly snapshot: number; readonly source: number; readonly commit: number };
   readonly batchSize: number | undefined;
   readonly usesPromises: boolean;
+  /** The server of a copy in MySQL requires a primary key of every table, as managed services do. */
+  readonly requiresKeys: boolean;
+  /** At the end, a table is dropped in the copy and created again. */
+  readonly recreates: boolean;
 }
 
 export function planOf(seed: number): Plan {
-  const dice = new Dice(seed, 0);
+  const [dice, shapes] = [new Dice(seed, 0), new Dice(seed, 100)];
   const rules: CopyRules = {
     foreignKeys: dice.pick(['none', 'none', 'same', 'same', 'plain']),
     hasUniques: dice.chance(0.7),
+    hasZeroDefaults: shapes.chance(0.3),
   };
   const groups = range(dice.pick([1, 2, 2, 3])).map((n) => drawGroup(dice, `g${n}`, rules));
+  const requiresKeys = shapes.chance(0.4);
+  for (const table of groups.flatMap(({ tables }) => tables))
+    if (shapes.chance(0.25))
+      table.lacksPrimaryKey = requiresKeys ? 'source' : shapes.pick(['source', 'both']);
   return {
     seed,
     copy: dice.pick(['postgres', 'postgres', 'postgres', 'mysql', 'mysql', 'beside']),
@@ -51,6 +60,8 @@ export function planOf(seed: number): Plan {
     },
     batchSize: dice.pick([undefined, undefined, 3, 10]),
     usesPromises: dice.chance(0.5),
+    requiresKeys,
+    recreates: rules.foreignKeys === 'none' && shapes.chance(0.5),
   };
 }
 

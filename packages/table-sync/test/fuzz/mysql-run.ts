@@ -117,6 +117,8 @@ class World implements Stage {
   #hasCommitted = false;
   #isLoaded = false;
   #lastSeen = '';
+  /** While it is set, a table of the copy may still lack its rows. */
+  #isRefilling = false;
   /** The first fault. It ends every wait. */
   #fault: Error | undefined;
   #isOver = false;
@@ -147,6 +149,7 @@ class World implements Stage {
       await Promise.all(this.writers.map((writer) => writer.play().catch(this.#fail)));
       await this.loaded();
       for (const writer of this.writers) await this.arrival(writer.last);
+      if (this.plan.recreates) await this.#recreateTable();
     } catch (error) {
       this.#fail(error);
     }
@@ -253,6 +256,10 @@ class World implements Stage {
         ? ['drop schema public cascade', 'create schema public']
         : ['drop database if exists copy', 'create database copy', 'use copy'];
     for (const statement of emptying) await copy.query(statement);
+    const setting = this.flavour === 'mysql' ? 'sql_require_primary_key' : 'innodb_force_primary_key';
+    if (plan.copy === 'mysql') await this.#onCopy(`set global ${setting} = ${plan.requiresKeys}`);
+    // The session has taken the value of the last seed.
+    if (plan.copy === 'mysql' && this.flavour === 'mysql') await copy.query(`set ${setting} = default`);
     for (const statement of copySchemaSql(
       this.#followed,
       plan.copy === 'postgres' ? 'postgres' : this.flavour,
@@ -266,6 +273,28 @@ class World implements Stage {
       this.writers.push(writer);
       await writer.createTables();
     }
+  }
+
+  async #recreateTable(): Promise<void> {
+    const { plan } = this;
+    const table = this.#dice.pick(this.#followed);
+    const path = pathOf(table, this.#copyServer);
+    const statements = [
+      `drop table ${path}`,
+      ...copySchemaSql([table], plan.copy === 'postgres' ? 'postgres' : this.flavour, plan.rules),
+      ...(this.#widened.has(table) ? [`alter table ${path} add x int`] : []),
+    ];
+    // MySQL tells the age of a table in whole seconds.
+    if (plan.copy !== 'postgres') await wait(1_100);
+    const replace = async () => {
+      this.#isRefilling = true;
+      for (const statement of statements) await this.#onCopy(statement);
+    };
+    await this.withoutCopy(() => this.#looks.run(replace), false);
+    await this.#until(
+      () => !this.#isRefilling,
+      () => `${path} was not filled again`,
+    );
   }
 
   async #onCopy(statement: string): Promise<void> {
@@ -378,6 +407,8 @@ class World implements Stage {
       this.#isLoaded ||= this.#followers.some((follower) => follower.isStreaming());
       if (!this.#isLoaded) return;
       const rows = await dump(this.copy.query, this.#copyServer, this.#followed, this.#widened);
+      this.#isRefilling &&= this.writers.some(({ last }) => differences(rows, last).length > 0);
+      if (this.#isRefilling) return;
       const seen = JSON.stringify([...rows.values()]);
       if (seen !== this.#lastSeen)
         this.sightings.push({ rows, endedAt: this.note('the copy shows a new state') });
@@ -396,7 +427,7 @@ class World implements Stage {
   }
 
   #needlessReport(): string | undefined {
-    if (this.plan.hasKills || this.plan.hasMigrations) return undefined;
+    if (this.plan.hasKills || this.plan.hasMigrations || this.plan.recreates) return undefined;
     const report = this.reports.find((error) => !(isOutdated(error) && hidesCascades(this.plan)));
     return report && `a run without mishaps or migrations reported ${describeError(report)}`;
   }

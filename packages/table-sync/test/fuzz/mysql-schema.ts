@@ -57,6 +57,8 @@ export interface Table {
   readonly database: string;
   readonly isFollowed: boolean;
   readonly key: Column[];
+  /** The sides on which `key` is only the first unique key, which MySQL uses in place of a primary one. */
+  lacksPrimaryKey?: 'source' | 'both';
   readonly unique: Column | undefined;
   /** All but {@link EXTRA}. */
   columns: Column[];
@@ -75,6 +77,8 @@ export interface Group {
 export interface CopyRules {
   readonly foreignKeys: 'none' | 'same' | 'plain';
   readonly hasUniques: boolean;
+  /** In MySQL, each table has a column of its own whose default is a date of zeros. */
+  readonly hasZeroDefaults?: boolean;
 }
 
 export type Row = Readonly<Record<string, string | null>>;
@@ -207,10 +211,10 @@ export function constraintSql(reference: Reference, parent = reference.parent): 
   return `constraint ${reference.constraint} ${foreignKeySql(reference, path)} ${reference.actions}`;
 }
 
-function partsOf(table: Table, flavour: Flavour, hasUnique: boolean): string[] {
+function partsOf(table: Table, flavour: Flavour, hasUnique: boolean, isPrimary: boolean): string[] {
   return [
     ...table.columns.map((column) => columnSql(table, column, flavour)),
-    `primary key (${namesOf(table.key)})`,
+    `${isPrimary ? 'primary key' : 'unique'} (${namesOf(table.key)})`,
     ...(hasUnique && table.unique ? [`unique (${table.unique.name})`] : []),
   ];
 }
@@ -220,7 +224,7 @@ export function sourceTableSql(table: Table, flavour: Flavour, successor = table
   const constraints = table.references
     .filter(({ constraint }) => constraint !== undefined)
     .map((reference) => constraintSql(reference, reference.parent === table ? successor : reference.parent));
-  return `create table ${pathOf(successor)} (${[...partsOf(successor, flavour, true), ...constraints].join(', ')})`;
+  return `create table ${pathOf(successor)} (${[...partsOf(successor, flavour, true, table.lacksPrimaryKey === undefined), ...constraints].join(', ')})`;
 }
 
 export function copySchemaSql(tables: readonly Table[], flavour: Flavour, rules: CopyRules): string[] {
@@ -231,14 +235,21 @@ export function copySchemaSql(tables: readonly Table[], flavour: Flavour, rules:
       .map(
         (key) => `${foreignKeySql(key, path(key.parent))} ${rules.foreignKeys === 'same' ? key.actions : ''}`,
       );
+  const own =
+    rules.hasZeroDefaults === true && flavour !== 'postgres'
+      ? [`own date not null default '0000-00-00'`]
+      : [];
   const create = (table: Table, keys: string[]) =>
-    `create table ${path(table)} (${[...partsOf(table, flavour, rules.hasUniques), ...keys].join(', ')})`;
+    `create table ${path(table)} (${[...partsOf(table, flavour, rules.hasUniques, table.lacksPrimaryKey !== 'both'), ...own, ...keys].join(', ')})`;
   if (flavour === 'postgres')
     return [
       ...tables.map((table) => create(table, [])),
       ...tables.flatMap((table) => keysOf(table).map((key) => `alter table ${path(table)} add ${key}`)),
     ];
-  return ['set foreign_key_checks = 0', ...tables.map((table) => create(table, keysOf(table)))];
+  return [
+    `set foreign_key_checks = 0, sql_mode = 'STRICT_ALL_TABLES'`,
+    ...tables.map((table) => create(table, keysOf(table))),
+  ];
 }
 
 /** Reads some tables in one statement, and so in one snapshot. Those in `extended` have {@link EXTRA}. */
