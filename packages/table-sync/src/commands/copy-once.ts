@@ -1,6 +1,13 @@
 /** `sync --tables`: loads, compares and repairs tables, and ends. */
-import { OutboxError, sqlTable, synchronize, syncSchema, type TableOptions } from '@quorate/table-sync';
-import { randomId, systemRuntime } from '@quorate/runtime';
+import {
+  OutboxError,
+  sqlTable,
+  synchronize,
+  syncSchema,
+  type TableOptions,
+  type ValueOptions,
+} from '@quorate/table-sync';
+import { describeError, randomId, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { parentsFirst, withPlaceholders } from '@quorate/sql/internal';
 import { cascadedKeys, type Removal } from '../compare/cascades.js';
@@ -20,6 +27,9 @@ interface Request {
   readonly dryRun: boolean;
   readonly maxRemovedShare: number | undefined;
   readonly timeoutMs: number;
+  readonly cleaning: ValueOptions;
+  /** Gets the warnings. */
+  readonly warn: Show;
 }
 
 /** One of the named tables. */
@@ -90,7 +100,7 @@ export class CopyOnce {
 
   async #plan(id: string): Promise<Job> {
     const { source, copy } = this;
-    const { dryRun, maxRemovedShare, timeoutMs } = this.request;
+    const { dryRun, maxRemovedShare, timeoutMs, cleaning, warn } = this.request;
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
       schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
@@ -111,7 +121,8 @@ export class CopyOnce {
     });
     if (!dryRun) target.checkNoTriggers();
     const from = sqlTable({ ...naming(source, original), db: this.#reader, batchSize: BATCH_SIZE });
-    const to = sqlTable(naming(copy, target));
+    const onError = (error: Error): void => warn(describeError(error));
+    const to = sqlTable({ ...naming(copy, target), ...cleaning, onError });
     const options = { from, to, dryRun, maxRemovedShare, keepExtra: false, timeoutMs: this.#scanMs };
     return { id, original, target, repair: new TableRepair(options, target), copied: 0 };
   }
@@ -148,7 +159,7 @@ export class CopyOnce {
     await migrate(copy, syncSchema);
     await synchronize({
       name,
-      from: { collect: (after, signal) => withoutHistory(from.collect(after, signal)) },
+      from: { collect: (after, signal) => forLoad(from.collect(after, signal), original) },
       to,
       timeoutMs: this.request.timeoutMs,
       onProgress: ({ received, perSecond }) => {
@@ -232,7 +243,11 @@ export class CopyOnce {
   }
 }
 
-/** A load that no later command resumes saves no history. */
-async function* withoutHistory<Batch extends object>(batches: AsyncIterable<Batch>): AsyncGenerator<Batch> {
-  for await (const batch of batches) yield { ...batch, history: undefined };
+/** A load that no later command resumes saves no history. Its values are the source's own, so they have its types. */
+async function* forLoad<Batch extends object>(
+  batches: AsyncIterable<Batch>,
+  original: Table,
+): AsyncGenerator<Batch> {
+  const tables = [original.describeTypes()];
+  for await (const batch of batches) yield { ...batch, history: undefined, tables };
 }

@@ -22,16 +22,20 @@ export interface CrossedKeys {
 
 /**
  * Undefined unless the keys are crossed. A copy that lists its columns and leaves out the source's key has renamed that key, unless
- * `wasShared` says that the source once had the copy's key.
+ * `isNeverRenamed` rules that out, as when the source once had the copy's key.
  */
-export function crossedKeys(copy: Table, source: SourceTable, wasShared = false): CrossedKeys | undefined {
+export function crossedKeys(
+  copy: Table,
+  source: SourceTable,
+  isNeverRenamed = false,
+): CrossedKeys | undefined {
   const [[own], [ofSource, second]] = [copy.key, source.key];
   if (own === undefined || ofSource === undefined || second !== undefined) return undefined;
   const ofCopy = source.columns.find((name) => copy.isNamed(own, name));
   if (ofCopy === undefined || ofCopy === ofSource) return undefined;
   const isRenamed =
     copy.naming.columns !== undefined && !copy.columns.some((one) => copy.isNamed(one, ofSource));
-  return isRenamed && !wasShared ? undefined : { id: source.id, ofSource, ofCopy };
+  return isRenamed && !isNeverRenamed ? undefined : { id: source.id, ofSource, ofCopy };
 }
 
 function refusal({ id, ofSource, ofCopy }: CrossedKeys, key: unknown, other: unknown): OutboxError {

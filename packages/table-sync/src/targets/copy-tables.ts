@@ -9,6 +9,7 @@ import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
 import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';
 import { areCurrent, type Table } from '../tables/table.js';
+import { mayChangeValues } from '../tables/type-pairs.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
@@ -24,6 +25,7 @@ export class CopyTables implements Copy {
   readonly crossed: Map<Table, CrossedKeys> = new Map();
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
+  #converting: Conversions | undefined;
 
   constructor(
     readonly sources: readonly SourceTable[],
@@ -45,6 +47,18 @@ export class CopyTables implements Copy {
     return found;
   };
 
+  /** The changes of each table that has some. */
+  byTable(changes: readonly Change<SqlRow>[]): Map<Table, Change<SqlRow>[]> {
+    const byTable = new Map<Table, Change<SqlRow>[]>();
+    for (const change of changes) {
+      const table = this.tableOf(change);
+      const own = byTable.get(table);
+      if (own === undefined) byTable.set(table, [change]);
+      else own.push(change);
+    }
+    return byTable;
+  }
+
   /** Each table with its table of the source. */
   followed(): Followed[] {
     return this.sources.flatMap((source) => {
@@ -53,10 +67,10 @@ export class CopyTables implements Copy {
     });
   }
 
-  /** Notes the tables whose keys are crossed with the source's. `sharedKeyOf` tells the key that both once had. */
-  findCrossedKeys(sharedKeyOf: (id: string) => string | undefined): void {
+  /** Notes the tables whose keys are crossed with the source's. `isNeverRenamed` is passed on to `crossedKeys`. */
+  findCrossedKeys(isNeverRenamed: (pair: Followed) => boolean): void {
     for (const { table, source } of this.followed()) {
-      const keys = crossedKeys(table, source, sharedKeyOf(source.id) === table.key[0]?.name);
+      const keys = crossedKeys(table, source, isNeverRenamed({ table, source }));
       if (keys !== undefined) this.crossed.set(table, keys);
     }
   }
@@ -120,8 +134,14 @@ export class CopyTables implements Copy {
   }
 
   /** Whether the tables are as they were read. */
-  isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
-    return areCurrent(tx, this.#nextToCheck(batch));
+  async isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
+    const tables = this.#nextToCheck(batch);
+    if (!(await areCurrent(tx, tables))) return false;
+    if (tx.dialect === 'postgres') return true;
+    this.#converting ??= JSON.parse(this.conversions()) as Conversions;
+    for (const table of tables)
+      if (this.#converting[this.idOf(table)] !== undefined && !(await hasSameTypes(tx, table))) return false;
+    return true;
   }
 
   /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. In MySQL, which opens each table for that, a part of a load counts as plain. */
@@ -141,10 +161,10 @@ export class CopyTables implements Copy {
 
   /** The columns that convert their values, as a text to keep. */
   conversions(): string {
-    const entries = this.sources.flatMap(({ id, columns, types = [] }) => {
-      const own = this.byId.get(id)?.layout.columns.filter(({ name, type, dialect }) => {
-        const original = types[columns.indexOf(name)];
-        return dialect === 'postgres' && original !== undefined && original !== type;
+    const entries = this.sources.flatMap(({ id, columns, types = [], dialect = 'postgres' }) => {
+      const own = this.byId.get(id)?.layout.columns.filter((column) => {
+        const type = types[columns.indexOf(column.name)];
+        return type !== undefined && mayChangeValues({ dialect, type }, column);
       });
       return own === undefined || own.length === 0
         ? []
@@ -162,4 +182,14 @@ export class CopyTables implements Copy {
       ),
     );
   }
+}
+
+/** Whether the columns of a table in MySQL still have the types that were read. Its time of creation misses a quick migration. */
+export async function hasSameTypes(tx: SqlConnection, { naming, layout }: Table): Promise<boolean> {
+  const { rows } = await tx.query<{ type: string }>(
+    `select convert(column_type using utf8mb4) as type from information_schema.columns
+     where table_schema = coalesce(?, database()) and table_name = ? order by ordinal_position`,
+    [naming.schema ?? null, naming.table],
+  );
+  return rows.map(({ type }) => type).join() === layout.columns.map(({ type }) => type).join();
 }

@@ -31,7 +31,11 @@ export async function checkRecords(writing: Writing, copy: CopyTables, batch: Ba
   const before: Records = new Map(
     Object.entries(saved.startsWith('{') ? (JSON.parse(saved) as Record<string, TableRecord>) : {}),
   );
-  copy.findCrossedKeys((id) => before.get(id)?.sharedKey);
+  // A load of a log into PostgreSQL fills a key from the column of its name, whatever the source's key is.
+  const isByName = batch.log !== undefined && tx.dialect === 'postgres';
+  copy.findCrossedKeys(
+    ({ table, source }) => isByName || before.get(source.id)?.sharedKey === table.key[0]?.name,
+  );
   // Only a transaction that holds the position may write.
   if (batch.reload !== undefined && batch.more === true) return;
 
@@ -89,7 +93,11 @@ async function checkConversions({ note }: Writing, copy: CopyTables, batch: Batc
   const { log, repairable, reload, states, outdated = [] } = batch;
   const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
   const loaded = [...outdated, ...(states?.whole ?? [])];
-  if (repairable === true || reload !== undefined || (states !== undefined && log === 'changes'))
+  if (
+    repairable === true ||
+    reload !== undefined ||
+    (log === 'changes' && (repairable ?? states) !== undefined)
+  )
     askAgain(
       copy,
       copy.retypedSince(before).filter((table) => !loaded.includes(copy.idOf(table))),

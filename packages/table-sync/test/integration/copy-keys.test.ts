@@ -90,13 +90,25 @@ describe.each(MEMBERS)('$name', (one) => {
   });
 
   if (path !== 'command')
-    it('accepts a key that only has another name', async () => {
-      const ends = await create(one, member('code'), member('id').replace('code int not null,', ''));
-      const { carry } = copyBy(one, ends, ['member'], withoutCode(one));
-      expect(await carry(ROWS)).toBeUndefined();
-      expect(await carry(`${ANN_LEAVES} and ${path !== 'watermark'}`)).toBeUndefined();
-      expect(await lines(ends.copy)).toEqual(await lines(ends.source, 'select code, name from member'));
-    });
+    it.each(['member_id', 'id'])(
+      'takes the key %s for the key of the source if it leaves that out',
+      async (key) => {
+        const ends = await create(
+          one,
+          member('code'),
+          `create table member (${key} int primary key, name varchar(9), mark int)`,
+        );
+        const { carry } = copyBy(one, ends, ['member'], withoutCode(one));
+        // The load of a log into PostgreSQL would fill the key from the source's `id`, and its changes from `code`.
+        const isAmbiguous = key === 'id' && isLog && one.to === 'postgres';
+        expect(await carry(ROWS)).toEqual(isAmbiguous ? REFUSAL : undefined);
+        if (isAmbiguous) return;
+        expect(await carry(`${ANN_LEAVES} and ${path !== 'watermark'}`)).toBeUndefined();
+        expect(await lines(ends.copy, `select ${key}, name from member`)).toEqual(
+          await lines(ends.source, 'select code, name from member'),
+        );
+      },
+    );
 
   if (path === 'command')
     it('--compare and --prepare name the key, too', async () => {
