@@ -21,6 +21,7 @@ import { type Inspection, inspectSource } from './mysql-source.js';
 import { valueNotes, withNullDates } from './prepare-values.js';
 import {
   type CopyNames,
+  crossedKeyObstacles,
   indexNotes,
   obstaclesOf,
   ownNameNote,
@@ -39,6 +40,7 @@ const ACCESS_DENIED = 1044;
 /** Compares the copy with the named tables. */
 export async function prepareMysqlCopy(
   connect: () => unknown,
+  original: SqlDatabase,
   copy: SqlDatabase,
   { name, tables: names = [] }: CopyNames,
   cleaning: ValueOptions = {},
@@ -63,7 +65,7 @@ export async function prepareMysqlCopy(
       continue;
     }
     const path = tablePath(copy.dialect, table, undefined);
-    const existing = await readCopy(copy, naming);
+    const existing = await readCopy(copy, naming, described.key);
     if (existing instanceof Table) {
       const has = (column: string): boolean => existing.layout.columns.some((one) => one.name === column);
       for (const column of columns.filter((one) => !has(one.name))) {
@@ -74,6 +76,7 @@ export async function prepareMysqlCopy(
       }
       const present = { ...described, columns: described.columns.filter(has), generated: [] };
       obstacles.push(...(await obstaclesOf(copy, existing, present, position === undefined)));
+      obstacles.push(...(await crossedKeyObstacles(original, undefined, existing, described)));
       notes.push(...(await indexNotes(copy, existing)));
       followed.push({ table: existing, source: described });
     } else if (existing.code === 'TABLE_MISSING') {

@@ -4,6 +4,7 @@ import type { SourceTable } from '../contract.js';
 import { type Column, comparableSql } from '../tables/columns.js';
 import { sameValue } from '../tables/same-value.js';
 import { familyOf, isNumber } from '../tables/type-pairs.js';
+import { crossedKeys, crossedRow } from '../tables/crossed-keys.js';
 import { CONTENTS, type Contents, type SqlTable } from '../targets/sql-table.js';
 import {
   ALL_KEYS,
@@ -75,6 +76,10 @@ export async function findDifferences({
     (await ofCopy.describe()).checkReadable(),
   ];
   const pairs = comparedColumns(original, copied, compare ?? (ofCopy.isMerged ? 'versions' : 'values'));
+  const crossed = crossedKeys(copied, original.describe());
+  const refusal =
+    crossed && (await ofSource.scan((tx) => crossedRow(tx, original, crossed), timeoutMs, signal));
+  if (refusal !== undefined) throw refusal;
   const source: Side = {
     contents: ofSource,
     table: original,

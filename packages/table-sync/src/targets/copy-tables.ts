@@ -5,7 +5,9 @@ import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Followed } from './copy-keys.js';
+import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
+import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';
 import { areCurrent, type Table } from '../tables/table.js';
 import { mayChangeValues } from '../tables/type-pairs.js';
 
@@ -19,6 +21,8 @@ export class CopyTables implements Copy {
   readonly tables: readonly Table[];
   /** The `id`s of the source's tables that have no copy. */
   readonly leftOut: readonly string[];
+  /** Filled by {@link CopyTables.findCrossedKeys}. */
+  readonly crossed: Map<Table, CrossedKeys> = new Map();
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
   #converting: Conversions | undefined;
@@ -61,6 +65,23 @@ export class CopyTables implements Copy {
       const table = this.byId.get(source.id);
       return table === undefined ? [] : { table, source };
     });
+  }
+
+  /** Notes the tables whose keys are crossed with the source's. `isNeverRenamed` is passed on to `crossedKeys`. */
+  findCrossedKeys(isNeverRenamed: (pair: Followed) => boolean): void {
+    for (const { table, source } of this.followed()) {
+      const keys = crossedKeys(table, source, isNeverRenamed({ table, source }));
+      if (keys !== undefined) this.crossed.set(table, keys);
+    }
+  }
+
+  /** Refuses a row that would lose the value of its key. */
+  checkKeys(batch: ChangeBatch<SqlRow>): void {
+    for (const keys of this.crossed.values())
+      for (const change of batch.changes) {
+        const error = (change.table ?? keys.id) === keys.id ? crossedChange(keys, change) : undefined;
+        if (error !== undefined) throw refused(error, [keys.id]);
+      }
   }
 
   /** The same copy with a newer reading of some tables. */

@@ -209,6 +209,7 @@ function withCure(error: unknown): unknown {
 
 /** The changes of each table that has some, parents first. Refuses keys that a table cannot keep. */
 function changesByTable(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
+  copy.checkKeys(batch);
   const byTable = copy.byTable(withoutTables(batch, copy.leftOut).changes);
   const changed = copy.tables.filter((table) => byTable.has(table));
   return new Map(changed.map((table) => [table, withExactKeys(table, byTable.get(table) ?? [])]));

@@ -319,19 +319,20 @@ export function sqlTable(options: TableOptions): SqlTable {
         // A column that the source gains may be new in the copy, too.
         const described = JSON.stringify(batch.tables);
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
-        const [source] = batch.repairable === undefined ? [] : (batch.tables ?? []);
-        if (source !== undefined && tx.dialect === 'mysql') await forgetIfAltered(tx);
+        const isFollowed = batch.repairable !== undefined;
+        if (isFollowed && tx.dialect === 'mysql') await forgetIfAltered(tx);
         const isJudged = tx.dialect === 'mysql' && batch.tables?.[0]?.dialect !== undefined;
         if (isJudged && known !== undefined && !(await hasSameTypes(tx, known))) known = undefined;
         return toWrite(tx, async (table) => {
           checkSources(table, batch);
+          const { tables: sources = [] } = batch;
+          const copy = new CopyTables(sources, new Map(sources.map(({ id }) => [id, table])));
           // Only a table that overwrites its rows can get them a second time.
-          if (source !== undefined)
-            await checkRecords(writing, new CopyTables([source], new Map([[source.id, table]])), {
-              ...batch,
-              repairable: !merges && !allowTriggers,
-            });
-          const changes = guard.admit(table, batch.tables?.[0], batch.changes, writing.onWarning);
+          if (isFollowed)
+            await checkRecords(writing, copy, { ...batch, repairable: !merges && !allowTriggers });
+          else copy.findCrossedKeys(() => false);
+          copy.checkKeys(batch);
+          const changes = guard.admit(table, sources[0], batch.changes, writing.onWarning);
           written = [[table, changes]];
           await clearTables(tx, [table], batch, {
             isTruncated: () => (batch.truncated ?? []).length > 0,
