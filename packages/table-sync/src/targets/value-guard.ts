@@ -195,7 +195,9 @@ export class ValueGuard {
     if (known !== undefined && known.source === source) return known.rules;
     const rules = table.writable.flatMap((column) => {
       const inKey = table.key.findIndex(({ name }) => name === column.name);
-      return ruleOf(column, inKey, sourceTypeOf(source, column.name), this.#options) ?? [];
+      // The key may have another name in the source.
+      const from = sourceTypeOf(source, source?.key[inKey] ?? column.name);
+      return ruleOf(column, inKey, from, this.#options) ?? [];
     });
     this.#known.set(table, { source, rules });
     return rules;

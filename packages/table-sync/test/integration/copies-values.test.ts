@@ -441,6 +441,19 @@ describe.each(PAIRS_OF_SERVERS)('a comparison from $from to $to', (member) => {
     }
   });
 
+  it('judges a key that has another name in the copy', async () => {
+    const { source, copy } = await endsOf(member);
+    await source.sql(
+      `create table item (code varchar(9) primary key, v int); insert into item values ('007', 1)`,
+    );
+    await copy.sql('create table item (id int primary key, v int)');
+    const from = sqlTable({ db: source.db, table: 'item' });
+    const to = sqlTable({ db: copy.db, table: 'item', columns: ['v'] });
+    await expect(synchronize({ name: 'n', from, to })).rejects.toMatchObject({
+      message: naming('item', 'id', '007'),
+    });
+  });
+
   it('leaves the values of a source without types, and of one that the user wraps, to the copy', async () => {
     const ends = await endsOf(member);
     await create(ends, 'item', 'v bit(4)', 'v int');
