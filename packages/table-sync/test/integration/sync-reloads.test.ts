@@ -245,7 +245,7 @@ describe.each([
 });
 
 it('values follow a new type, whichever side is migrated first', async () => {
-  const { source, copy, start, equal } = await pair(
+  const { source, copy, start, equal, reports } = await pair(
     'create table t (id int primary key, a int, b int)',
     'insert into t values (1, 1, 1); create publication p for table t',
   );
@@ -256,8 +256,8 @@ it('values follow a new type, whichever side is migrated first', async () => {
   await equal('t');
 
   await source.sql(`alter table t alter b type text; insert into t values (3, '', '007')`);
-  await expect.poll(() => copy.sql('select b from t where id = 3')).toEqual([[7]]);
-  await expect.poll(() => sync.health().tables).toEqual([{ table: 't', state: 'streaming' }]);
+  await expect.poll(() => reports.join()).toMatch(/VALUE_DOES_NOT_FIT: column b of row "3"/);
+  expect(await copy.sql('select b from t where id = 3')).toEqual([]);
   await sync.close();
   await copy.sql('alter table t alter b type text');
   start();
