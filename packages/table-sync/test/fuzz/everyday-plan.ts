@@ -46,6 +46,7 @@ export interface EverydayPlan {
 /** The size of each table. */
 export const ROWS = 1_200;
 const range = (count: number, from = 0) => Array.from({ length: count }, (_, n) => from + n);
+const cycle = <T>(choices: readonly T[], n: number) => choices[n % choices.length] as T;
 
 export function everydayPlanOf(seed: number): EverydayPlan {
   let draws = 0;
@@ -65,7 +66,7 @@ export function everydayPlanOf(seed: number): EverydayPlan {
   const action = pick(['cascade', 'cascade', 'set null', 'no action']);
   const hasUniqueLinks = below(3) > 0;
   const hasOthers = route !== 'watermark';
-  const conversion = CONVERSIONS[seed % CONVERSIONS.length] as (typeof CONVERSIONS)[number];
+  const conversion = cycle(CONVERSIONS, seed);
 
   // The key's order is not that of its names.
   const names = ['kb', 'kc', 'ka'].slice(0, types.length);

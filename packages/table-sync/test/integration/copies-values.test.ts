@@ -524,7 +524,7 @@ describe('--prepare', () => {
   it.each(['postgres', 'mysql'] as const)(
     'lets dates be null for --zero-dates-as-null, except in a key: %s',
     async (to) => {
-      const member = MEMBERS.find((one) => one.name === `load from mysql to ${to}`) as Member;
+      const member: Member = { name: 'load', path: 'load', from: 'mysql', to, isLog: true };
       const ends = await endsOf(member);
       await ends.source.sql(
         'create table post (day date primary key, at datetime not null, body text not null)',
