@@ -22,7 +22,7 @@ export class CopyTables implements Copy {
   /** The `id`s of the source's tables that have no copy. */
   readonly leftOut: readonly string[];
   /** Filled by {@link CopyTables.findCrossedKeys}. */
-  readonly crossed: Map<Table, CrossedKeys> = new Map();
+  readonly crossed = new Map<Table, CrossedKeys>();
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
   #converting: Conversions | undefined;

@@ -1,4 +1,5 @@
 /** A new load of some tables or a round of states, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
+import { createHash } from 'node:crypto';
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
 import { bulkInsert } from '../tables/bulk-insert.js';
@@ -42,8 +43,11 @@ export async function createScratch(
   label: string,
   index: 'primaryKey' | 'index',
 ): Promise<Table> {
+  // MySQL keeps a prepared statement, with the types of its parameters, for a new temporary table of the same name.
+  const types =
+    tx.dialect === 'mysql' ? ` ${createHash('sha256').update(typesOf(table)).digest('hex').slice(0, 8)}` : '';
   const scratch = table.scratch(
-    `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label})`,
+    `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label}${types})`,
   );
   const { path, columns, key } = scratch;
   if (tx.dialect === 'postgres') {
