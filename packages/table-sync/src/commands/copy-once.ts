@@ -1,6 +1,13 @@
 /** `sync --tables`: loads, compares and repairs tables, and ends. */
-import { OutboxError, sqlTable, synchronize, syncSchema } from '@quorate/table-sync';
-import { randomId, systemRuntime } from '@quorate/runtime';
+import {
+  OutboxError,
+  sqlTable,
+  synchronize,
+  syncSchema,
+  type TableOptions,
+  type ValueOptions,
+} from '@quorate/table-sync';
+import { describeError, randomId, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { parentsFirst, withPlaceholders } from '@quorate/sql/internal';
 import { cascadedKeys, type Removal } from '../compare/cascades.js';
@@ -9,7 +16,7 @@ import { repairTables } from '../compare/repair-tables.js';
 import { isKeyConflict, TableRepair } from '../compare/table-repair.js';
 import { foreignKeysTo } from '../tables/foreign-keys.js';
 import { useExactText } from '../tables/statements.js';
-import { type Naming, Table } from '../tables/table.js';
+import { keyColumns, type Naming, Table } from '../tables/table.js';
 import { isRefusal } from '../targets/refusals.js';
 import { SCAN_TIMEOUT_MS } from '../targets/sql-table.js';
 import { progressBar, type Show } from './follow.js';
@@ -20,6 +27,9 @@ interface Request {
   readonly dryRun: boolean;
   readonly maxRemovedShare: number | undefined;
   readonly timeoutMs: number;
+  readonly cleaning: ValueOptions;
+  /** Gets the warnings. */
+  readonly warn: Show;
 }
 
 /** One of the named tables. */
@@ -37,6 +47,13 @@ const BATCH_SIZE = 2_000;
 
 const read = (db: SqlDatabase, naming: Naming): Promise<Table> =>
   db.transaction((tx) => Table.read(tx, naming));
+
+/** A table without a primary key takes the other side's key, or the one that MySQL uses in its place, if it is unique there. */
+function keyedAlike(original: Table, target: Table): [Table, Table] {
+  const keys = [original, target].map(({ layout }) => layout.impliedKey ?? layout.primaryKey);
+  const key = keyColumns(undefined, keys.find(({ length }) => length > 0) ?? []);
+  return [original.keyedBy(key), target.keyedBy(key)];
+}
 
 /** One run of the command. */
 export class CopyOnce {
@@ -83,7 +100,7 @@ export class CopyOnce {
 
   async #plan(id: string): Promise<Job> {
     const { source, copy } = this;
-    const { dryRun, maxRemovedShare, timeoutMs } = this.request;
+    const { dryRun, maxRemovedShare, timeoutMs, cleaning, warn } = this.request;
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
       schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
@@ -91,11 +108,21 @@ export class CopyOnce {
     const only =
       (await read(source, names(source))).layout.isInherited &&
       (await read(copy, names(copy))).layout.isInherited;
-    const original = await read(source, { ...names(source), only });
-    const target = await read(copy, { ...names(copy), only });
+    const [original, target] = keyedAlike(
+      await read(source, { ...names(source), only }),
+      await read(copy, { ...names(copy), only }),
+    );
+    const naming = (db: SqlDatabase, { naming: { key } }: Table): TableOptions => ({
+      ...names(db),
+      db,
+      only,
+      timeoutMs,
+      ...(key !== undefined && { key }),
+    });
     if (!dryRun) target.checkNoTriggers();
-    const from = sqlTable({ db: this.#reader, ...names(source), only, timeoutMs, batchSize: BATCH_SIZE });
-    const to = sqlTable({ db: copy, ...names(copy), only, timeoutMs });
+    const from = sqlTable({ ...naming(source, original), db: this.#reader, batchSize: BATCH_SIZE });
+    const onError = (error: Error): void => warn(describeError(error));
+    const to = sqlTable({ ...naming(copy, target), ...cleaning, onError });
     const options = { from, to, dryRun, maxRemovedShare, keepExtra: false, timeoutMs: this.#scanMs };
     return { id, original, target, repair: new TableRepair(options, target), copied: 0 };
   }
@@ -132,7 +159,7 @@ export class CopyOnce {
     await migrate(copy, syncSchema);
     await synchronize({
       name,
-      from: { collect: (after, signal) => withoutHistory(from.collect(after, signal)) },
+      from: { collect: (after, signal) => forLoad(from.collect(after, signal), original) },
       to,
       timeoutMs: this.request.timeoutMs,
       onProgress: ({ received, perSecond }) => {
@@ -216,7 +243,11 @@ export class CopyOnce {
   }
 }
 
-/** A load that no later command resumes saves no history. */
-async function* withoutHistory<Batch extends object>(batches: AsyncIterable<Batch>): AsyncGenerator<Batch> {
-  for await (const batch of batches) yield { ...batch, history: undefined };
+/** A load that no later command resumes saves no history. Its values are the source's own, so they have its types. */
+async function* forLoad<Batch extends object>(
+  batches: AsyncIterable<Batch>,
+  original: Table,
+): AsyncGenerator<Batch> {
+  const tables = [original.describeTypes()];
+  for await (const batch of batches) yield { ...batch, history: undefined, tables };
 }

@@ -53,9 +53,11 @@ export interface PgTablesSourceOptions extends StreamOptions {
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
   const { table, key, version, ...stream } = options;
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
-  return logSource(stream, 'one', (published) => [
+  const source = logSource(stream, 'one', (published) => [
     new LogTable(pickTable(published, table), stream.types, { key, version }),
   ]);
+  markOwn(source);
+  return source;
 }
 
 /**
@@ -100,6 +102,7 @@ function logSource(
       let tables: readonly LogTable[] = [];
       let isReload = false;
       let isOpen = false;
+      const mayReload = run?.reloads !== undefined && stream.snapshot !== false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
       const { stream: batches, control } = controlledChanges({
         // Targets have deadlines of their own.
@@ -144,10 +147,7 @@ function logSource(
       if (reloadTables && run.waiting !== undefined) control.hold(run.waiting.held(), run.waiting.pauseMs);
       run?.watch({ health: () => comparisons?.describe(batches.health()) ?? batches.health() });
       // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.
-      const isRepairable = (): boolean =>
-        run?.reloads !== undefined &&
-        stream.snapshot !== false &&
-        (tables[0]?.published.unpublished ?? []).length === 0;
+      const isRepairable = (): boolean => mayReload && (tables[0]?.published.unpublished ?? []).length === 0;
       const comparing =
         run?.compare &&
         comparisons?.start({
@@ -165,9 +165,11 @@ function logSource(
             run.setRepairs?.(await comparisons.open(run.compare, position === undefined));
           isOpen = true;
           const outdated = batch.outdated?.map(idOf);
-          const described = tables.map((table) =>
-            control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),
-          );
+          const described = tables.map((table) => ({
+            ...table.describe(),
+            ...(run?.isWrapped === false && { dialect: 'postgres' as const }),
+            ...(control.isHeld(table.id) && { waiting: true }),
+          }));
           if (batch.reload !== undefined) {
             const { step } = batch.reload;
             yield withChanges(batch, {
@@ -202,7 +204,7 @@ function logSource(
             log: batch.snapshot ? 'rows' : 'changes',
             tables: described,
             ...(outdated && { outdated }),
-            ...(isRepairable() && !batch.snapshot && { repairable: true }),
+            ...(mayReload && !batch.snapshot && { repairable: isRepairable() }),
             position: (position = batch.checkpoint ?? ''),
           });
           batch.acknowledge();

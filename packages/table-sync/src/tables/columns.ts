@@ -1,7 +1,6 @@
 /**
  * The values of columns. Between databases each travels as PostgreSQL's text of it, with times in UTC. Pure.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { describeValue, isBytes, isDate } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
@@ -46,7 +45,8 @@ export interface Column {
 }
 
 const TIMES: readonly Kind[] = ['instant', 'datetime', 'time'];
-const HEX = /^\\x[\da-f]*$/i;
+/** Bytes, as PostgreSQL spells them. */
+export const HEX = /^\\x[\da-f]*$/i;
 const TRUTH: Readonly<Record<string, string>> = { t: '1', true: '1', f: '0', false: '0' };
 
 type Spelled = Pick<Column, 'dialect' | 'kind' | 'quoted'> & Partial<Pick<Column, 'scale'>>;
@@ -97,31 +97,6 @@ export function comparableText(kind: Kind, text: string): string {
   return bare.includes('.') ? bare.replace(/\.?0*$/, '') : bare;
 }
 
-/** Whether two columns, perhaps of different servers, hold the same value. */
-export function sameValue(a: Column, first: unknown, b: Column, second: unknown): boolean {
-  const [one, two] = [toText(a, first), toText(b, second)];
-  if (one === two || one === null || two === null) return one === two;
-  const has = (kind: Kind): boolean => a.kind === kind || b.kind === kind;
-  if (has('float4')) return Math.fround(Number(one)) === Math.fround(Number(two));
-  if (a.kind === 'float8') return Number(one) === Number(two);
-  if (has('json')) return isDeepStrictEqual(exactJson(one), exactJson(two));
-  const kind = a.kind === 'text' || a.kind === 'integer' ? b.kind : a.kind;
-  return comparableText(kind, one) === comparableText(kind, two);
-}
-
-/** Parses JSON with its numbers as text. Other text stays as it is. */
-function exactJson(text: string): unknown {
-  try {
-    return JSON.parse(
-      text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi, (token) =>
-        token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`,
-      ),
-    );
-  } catch {
-    return text;
-  }
-}
-
 /** The text of a value in a row, for a column. */
 export function toText({ kind }: Pick<Column, 'kind'>, value: unknown): string | null {
   if (typeof value === 'string') return value;
@@ -138,6 +113,9 @@ export function toText({ kind }: Pick<Column, 'kind'>, value: unknown): string |
   const { toPostgres } = value as { readonly toPostgres?: () => unknown };
   return typeof toPostgres === 'function' ? toText({ kind }, toPostgres.call(value)) : JSON.stringify(value);
 }
+
+/** The bytes of a text in UTF-8, as PostgreSQL spells them. */
+export const bytesOfText = (text: string): string => `\\x${Buffer.from(text).toString('hex')}`;
 
 function element(value: unknown): string {
   const text = toText({ kind: 'array' }, value);
@@ -157,7 +135,8 @@ function wallClock(date: Date, kind: Kind): string {
 /** The parameter that writes a value to a column. Throws `VALUE_DOES_NOT_FIT` where the server would round it in silence. */
 export function toParameter(column: Column, value: unknown, table: string): unknown {
   const { dialect, kind } = column;
-  if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column)) return value;
+  if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column))
+    return kind === 'bytes' && value.includes('\0') ? bytesOfText(value) : value;
   const isOwnDate = isDate(value) && exactText(value) === undefined;
   if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
   if (dialect === 'mysql' && isBytes(value) && exactText(value) === undefined) return value;
@@ -188,7 +167,11 @@ function losesSpaces({ length = Infinity }: Column, text: string): boolean {
   return text.length > length && /\s/.test(text.slice(-1)) && Array.from(text).length > length;
 }
 
-function fits({ kind, scale, dialect }: Column, text: string): boolean {
+/** Whether a column keeps all digits of a number or a time. */
+export function fits(
+  { kind, scale, dialect }: Pick<Column, 'kind' | 'scale' | 'dialect'>,
+  text: string,
+): boolean {
   if (kind === 'date') return !/\d:\d/.test(text) || /[ T]00:00:00(?:\.0*)?(?:$|[Z+ -])/.test(text);
   if (kind === 'float4' || kind === 'float8') {
     const number = Number(text);
@@ -240,7 +223,7 @@ function forMysql({ kind, scale, type }: Column, text: string, wasText: boolean)
 }
 
 /** MySQL takes no offset. */
-function inUtc(text: string): string {
+export function inUtc(text: string): string {
   const match = /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d(?::\d\d)?)$/.exec(text);
   if (match === null) return text;
   const [, day = '', time = '', fraction = '', zone = ''] = match;

@@ -17,9 +17,12 @@ import { withoutTables } from './own-tables.js';
 import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
+import { checkRecords } from './table-records.js';
 import type { Table } from '../tables/table.js';
 import type { CopyCatalog } from '../checksums/copy-checksums.js';
 import { culpritOf, isRefusal, refused } from './refusals.js';
+import type { ValueGuard } from './value-guard.js';
+import type { Written } from './value-search.js';
 
 type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];
@@ -48,11 +51,12 @@ const MAX_POSTPONED_CHANGES = 100_000;
 /** Makes the writers of one target, and shows their tables to comparisons. */
 export function copyWriter(
   describe: Describe,
+  guard: ValueGuard,
   hooks: Hooks = {},
 ): { readonly begin: (writing: Writing) => Writer; readonly catalog: CopyCatalog } {
   const memory: Memory = {};
   return {
-    begin: (writing) => new CopyWriter(writing, describe, hooks, memory),
+    begin: (writing) => new CopyWriter(writing, describe, guard, hooks, memory),
     catalog: {
       definitions: () => (hooks.merge === undefined ? (memory.known?.copy.definitions() ?? []) : []),
       read: async (tx, source) => (await describe(tx, [source])).get(source.id),
@@ -74,6 +78,7 @@ class CopyWriter implements Writer {
   constructor(
     private readonly writing: Writing,
     private readonly describe: Describe,
+    private readonly guard: ValueGuard,
     private readonly hooks: Hooks,
     private readonly memory: Memory,
   ) {}
@@ -82,8 +87,10 @@ class CopyWriter implements Writer {
     const { tx, isWhole } = this.writing;
     const { log, reload, reset = false, more = false, provisional = false } = given;
     const copy = await this.#read(given);
-    const batch = (this.#last = withoutTables(given, copy.leftOut));
-    for (const table of copy.tables) this.hooks.check?.(table, batch);
+    const sent = (this.#last = withoutTables(given, copy.leftOut));
+    for (const table of copy.tables) this.hooks.check?.(table, sent);
+    copy.checkKeys(sent);
+    const batch = (this.#last = this.guard.admitBatch(copy, sent, this.writing.onWarning));
 
     if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
     else if (log === 'rows' && reset) {
@@ -121,6 +128,10 @@ class CopyWriter implements Writer {
 
   end(): void {
     if (this.#postponed !== undefined) throw this.#postponed.error;
+  }
+
+  written(): Written {
+    return this.#known?.copy.byTable(this.#last?.changes ?? []) ?? [];
   }
 
   failed(error: unknown): Error | undefined {
@@ -183,10 +194,10 @@ class CopyWriter implements Writer {
 
   /** The tables as they are now. Nothing from before a migration of either side is trusted. */
   async #read(batch: Batch, isFresh = false): Promise<CopyTables> {
-    const { tables: sources, log, outdated, reload, reset, more, repairable } = batch;
+    const { tables: sources, log, outdated, reload, reset, more } = batch;
     if (sources === undefined || log === undefined)
       throw new InvalidOptionError('from', log, 'a pgTablesSource');
-    const { tx, note } = this.writing;
+    const { tx } = this.writing;
     const key = JSON.stringify([sources, outdated]);
     const isLoad = (log === 'rows' && reset === true) || (reload !== undefined && this.#last === undefined);
     if (!isFresh && !isLoad) {
@@ -196,16 +207,9 @@ class CopyWriter implements Writer {
     }
     const copy = new CopyTables(sources, await this.describe(tx, sources));
     this.#known = { key, copy };
-    // Only a transaction that holds the position may write the note.
-    if (reload !== undefined && more === true) return copy;
-    this.memory.known = this.#known;
-    const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
-    const retyped = copy
-      .retypedSince(before)
-      .filter((table) => outdated?.includes(copy.idOf(table)) !== true);
-    if (retyped.length > 0 && (repairable === true || reload !== undefined))
-      throw differs(copy, retyped, "a column that had another type than the source's was altered");
-    if (now !== before) await note.save(now);
+    await checkRecords(this.writing, copy, batch);
+    // A reload has not saved its records yet.
+    if (reload === undefined || more !== true) this.memory.known = this.#known;
     return copy;
   }
 
@@ -310,7 +314,11 @@ class CopyWriter implements Writer {
     if (current.length > 0)
       throw differs(copy, current, 'its deletions would cascade to a table that is outdated');
     const skipped = outdated.filter(
-      (table) => table.key.length === 0 || unsafe.includes(table) || this.hooks.merge !== undefined,
+      (table) =>
+        table.key.length === 0 ||
+        copy.crossed.has(table) ||
+        unsafe.includes(table) ||
+        this.hooks.merge !== undefined,
     );
     const attempt = async (inner: SqlTransaction): Promise<Conflicts> => {
       const found = await apply(inner, skipped);

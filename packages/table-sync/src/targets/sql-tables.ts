@@ -1,5 +1,11 @@
 /** Several tables as the target of one log. */
-import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import {
+  booleanOption,
+  type ErrorReportOptions,
+  functionOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
 import type { ServerDialect, SqlDatabase, SqlRow, SqlTransaction } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from '../contract.js';
@@ -10,9 +16,10 @@ import { Table } from '../tables/table.js';
 import { OutboxError } from '../errors.js';
 import { isOwnTable } from './own-tables.js';
 import { refused } from './refusals.js';
+import { ValueGuard, type ValueOptions } from './value-guard.js';
 
 /** Options of {@link sqlTables}. */
-export interface SqlTablesOptions {
+export interface SqlTablesOptions extends ValueOptions, ErrorReportOptions {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
   /**
@@ -34,26 +41,35 @@ export interface SqlTablesOptions {
 
 /**
  * The target for `pgTablesSource` and `mysqlTablesSource`. Each transaction of the source is stored whole and in order, so foreign keys hold. The
- * tables must exist with the source's primary keys, be empty at first, and be written by nobody else. A table whose copy would be
+ * tables must exist with the source's keys, be empty at first, and be written by nobody else. A table whose copy would be
  * the target's own `sync_position` or `quorate_migration` is left out.
  *
  * A table that is loaded again is merged into its rows, so a row that the source still has is never deleted. That needs the right
  * to create temporary tables, and a second connection of `db` for the other tables to go on meanwhile.
  */
 export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
-  optionNames('options', options, { db: true, copyOf: true, allowTriggers: true });
+  optionNames('options', options, {
+    db: true,
+    copyOf: true,
+    allowTriggers: true,
+    zeroDatesAsNull: true,
+    removeNul: true,
+    onError: true,
+    logger: true,
+  });
   const db = databaseOption('db', options.db);
   const copyOf = functionOption(
     'copyOf',
     options.copyOf ?? ((table: SourceTable) => sameName(db.dialect, table)),
   );
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
+  const guard = new ValueGuard(options);
 
   async function describe(tx: SqlTransaction, source: SourceTable): Promise<Table | undefined> {
     try {
       const naming = { ...copyOf(source), only: true };
       if (await isOwnTable(tx, db, naming)) return undefined;
-      const table = await Table.read(tx, naming);
+      const table = (await Table.read(tx, naming)).keyedBy(source.key);
       // A table that waits is not written. Only its foreign keys matter.
       if (source.waiting === true) return table;
       table.checkSource(source);
@@ -81,8 +97,10 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     }
     return byId;
   };
-  const { begin, catalog } = copyWriter(describeAll);
-  return Object.assign(sqlTarget(db, TIMEOUT_MS, roundWriter(describeAll, begin), catalog), { states: true });
+  const { begin, catalog } = copyWriter(describeAll, guard);
+  return Object.assign(sqlTarget(db, TIMEOUT_MS, roundWriter(describeAll, guard, begin), catalog), {
+    states: true,
+  });
 }
 
 /** The default of `copyOf`. */
