@@ -62,7 +62,7 @@ it('a service moves from MySQL to PostgreSQL and back, and loses no request', as
   async function stopService(): Promise<void> {
     await requests.more(8);
     await requests.pause();
-    await until('the work that is due', async () => !(await shop.q.drain()).workLeft);
+    await until('the work that is due', async () => !(await shop.q.drain({ timeoutMs: 10_000 })).workLeft);
     await shop.stop();
   }
   async function awaitMarker(number: number): Promise<void> {
