@@ -82,6 +82,6 @@ export function endedError(what: 'session' | 'transaction'): TransactionMisuseEr
 export function rolledBackError(): TransactionMisuseError {
   return new TransactionMisuseError(
     'TRANSACTION_ENDED',
-    'the transaction or a savepoint was rolled back while this call ran, so the call took no effect; repeat it if needed',
+    'the transaction or a savepoint was rolled back while this call ran, or before it, so the call took no effect; repeat it if needed',
   );
 }

@@ -51,3 +51,5 @@ export { watchMysql, watchPostgres, watchQuery } from './calls/driver-watches.js
 export { type Call, OpenCalls, sendingCall } from './calls/open-calls.js';
 export { notingAnswer, trackRollback } from './calls/pending-rollbacks.js';
 export { realClient, transactionKey } from './calls/real-client.js';
+export { noteHandleStatement, rolledBackHandle } from './calls/rolled-back-handles.js';
+export { emptiedTableMessage } from './migrations/emptied-tables.js';

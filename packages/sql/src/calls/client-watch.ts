@@ -10,6 +10,7 @@ import { transactionControl } from '../core/transaction-control.js';
 import { TransactionAbortedError } from '../errors.js';
 import { type Call, OpenCalls, sendingCall } from './open-calls.js';
 import { isRollingBack } from './pending-rollbacks.js';
+import { rolledBackHandle } from './rolled-back-handles.js';
 
 type Method = (...parameters: unknown[]) => unknown;
 
@@ -46,10 +47,10 @@ export function findWatch(connection: object): ClientWatch | undefined {
   return watches.get(connection);
 }
 
-/** Ties a call to the transaction on a watched connection, or refuses it if that transaction is being rolled back. */
+/** Ties a call to the transaction on a watched connection, or refuses it if that transaction is being or has been rolled back. */
 export function joinTransaction(connection: object | undefined, call: Call): void {
   if (connection === undefined) return;
-  if (isRollingBack(connection)) call.abandon();
+  if (isRollingBack(connection) || rolledBackHandle(connection) !== undefined) call.abandon();
   else findWatch(connection)?.calls.add(call);
 }
 

@@ -9,6 +9,7 @@ import {
   trackRollback,
 } from './pending-rollbacks.js';
 import { realClient } from './real-client.js';
+import { noteHandleStatement } from './rolled-back-handles.js';
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
 
@@ -102,6 +103,8 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): object | 
   intercept(Object.getPrototypeOf(sample) as object, 'handle', (proceed, _, receiver) => {
     const query = receiver as PostgresQuery;
     const watch = findWatch(query.handler);
+    if (!query.executed)
+      noteHandleStatement(query.handler, query.handler, 'postgres', query.strings[0] ?? '');
     // The first call of a transaction may begin after the driver's rollback.
     const matters = watch !== undefined || query.strings[0] === 'rollback' || isRollingBack(query.handler);
     if (query.executed || !matters) return proceed();

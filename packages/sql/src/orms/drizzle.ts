@@ -11,6 +11,7 @@ import {
   watchQuery,
 } from '@quorate/sql/internal';
 import { type SQL, sql } from 'drizzle-orm';
+import { hasRolledBack, watchRollbacks } from './drizzle-rollbacks.js';
 
 /** A transaction of Drizzle on any of its drivers for PostgreSQL, MySQL or MariaDB. */
 export interface DrizzleTransaction {
@@ -20,7 +21,8 @@ export interface DrizzleTransaction {
 }
 
 /**
- * A Drizzle transaction, for every function of this toolkit that takes a transaction.
+ * A Drizzle transaction, for every function of this toolkit that takes a transaction. After its rollback, those
+ * functions reject with `TRANSACTION_ENDED`.
  *
  * @param dialect `mysql` for MySQL and MariaDB; by default that of `tx`
  * @throws InvalidOptionError unless `tx` is what `db.transaction((tx) => ...)` hands over, or if `dialect` is not its dialect
@@ -30,6 +32,7 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
     throw new InvalidOptionError('tx', tx, 'a transaction of Drizzle, as in db.transaction((tx) => ...)');
   const spoken = ormDialect(dialect, dialectOf(tx));
   // The rollback may come before the first call.
+  watchRollbacks(tx, spoken);
   if (spoken === 'postgres') watchDriver(tx, spoken);
   return adoptWatched(tx, {
     dialect: spoken,
@@ -38,7 +41,10 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
       // `then` sends the statement at once. With `await` alone, a rollback could get ahead of it.
       return await client.execute(withParameters(text, spoken, parameters)).then(resultOf);
     },
-    enterCall: (call) => joinTransaction(watchDriver(tx, spoken), call),
+    enterCall(call) {
+      if (hasRolledBack(tx)) call.abandon();
+      else joinTransaction(watchDriver(tx, spoken), call);
+    },
     nest: async <T>(client: DrizzleTransaction, work: (inner: DrizzleTransaction) => Promise<T>) =>
       (await withOwnSavepointNames(client).transaction(work as never)) as T,
   });

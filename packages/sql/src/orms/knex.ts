@@ -25,17 +25,32 @@ export interface KnexTransaction {
   raw(text: string, bindings: never): PromiseLike<unknown>;
 }
 
+/** A transaction of Lucid, the ORM of AdonisJS. */
+export interface LucidTransaction {
+  readonly knexClient: KnexTransaction;
+}
+
 /**
- * A Knex transaction, for every function of this toolkit that takes a transaction. Works on `pg`, `mysql` and `mysql2`.
- * @throws InvalidOptionError unless `trx` is what `knex.transaction((trx) => ...)` hands over
+ * A transaction of Knex or Lucid, for every function of this toolkit that takes a transaction. Works on `pg`, `mysql` and `mysql2`.
+ * @throws InvalidOptionError unless `trx` is what `knex.transaction((trx) => ...)` or Lucid's `db.transaction` hands over
  */
-export function knexTransaction(trx: KnexTransaction): SqlTransaction {
-  if ((trx as Partial<KnexTransaction> | undefined)?.isTransaction !== true || trx.isCompleted())
+export function knexTransaction(trx: KnexTransaction | LucidTransaction): SqlTransaction {
+  const own = isOfKnex(trx) ? trx : (trx as Partial<LucidTransaction> | undefined)?.knexClient;
+  if (!isOfKnex(own) || own.isCompleted())
     throw new InvalidOptionError(
       'trx',
       trx,
-      'an open transaction of Knex, as in knex.transaction((trx) => ...)',
+      'an open transaction of Knex, as in knex.transaction((trx) => ...), or of Lucid',
     );
+  return adopt(own);
+}
+
+function isOfKnex(trx: unknown): trx is KnexTransaction {
+  const given = trx as Partial<KnexTransaction> | undefined;
+  return given?.isTransaction === true && typeof given.isCompleted === 'function';
+}
+
+function adopt(trx: KnexTransaction): SqlTransaction {
   const dialect = trx.client.dialect.startsWith('mysql') ? 'mysql' : 'postgres';
   if (!types.isProxy(trx)) return adoptWatched(trx, adapterOf(trx, dialect));
   return adoptProxy(trx, adapterOf(trx, dialect), () => {

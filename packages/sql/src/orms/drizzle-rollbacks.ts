@@ -1,0 +1,47 @@
+/** Sees which transactions of Drizzle have rolled back. On `pg` and `mysql2`, Drizzle sends `rollback` through the transaction's `execute`. */
+import type { ServerDialect } from '@quorate/sql';
+import { intercept, noteHandleStatement, realClient, rolledBackHandle } from '@quorate/sql/internal';
+
+/** The members of a database or transaction of Drizzle that its types leave out. */
+interface DrizzleHandle {
+  readonly session?: unknown;
+  /** Each handle has its own, which identifies it behind a proxy too. */
+  readonly _?: unknown;
+  readonly nestedIndex?: number;
+}
+
+/** Wraps `execute` of the class, because a transaction may roll back before we see its handle. */
+export function watchRollbacks(tx: object, dialect: ServerDialect): void {
+  if (!isObject((tx as DrizzleHandle).session)) return;
+  let owner = Reflect.getPrototypeOf(realClient(tx, 'execute'));
+  while (owner !== null && !Object.hasOwn(owner, 'execute')) owner = Reflect.getPrototypeOf(owner);
+  if (owner === null) return;
+  intercept(owner, 'execute', (proceed, [query], receiver) => {
+    const { session, _: handle } = Object(receiver) as DrizzleHandle;
+    if (isObject(session) && isObject(handle))
+      noteHandleStatement(session, handle, dialect, firstText(query));
+    return proceed();
+  });
+}
+
+/** Says whether the transaction of `tx` has rolled back. A rollback to a savepoint does not count. */
+export function hasRolledBack(tx: object): boolean {
+  const { session, _: handle, nestedIndex } = tx as DrizzleHandle;
+  // Between transactions, a proxy may stand for the database itself, which has no index.
+  if (!isObject(session) || nestedIndex === undefined) return false;
+  const ended = rolledBackHandle(session);
+  // Under a test harness that nests the transactions of one session, the outer one is still open.
+  return ended !== undefined && (ended === handle || nestedIndex > 0);
+}
+
+/** The text of a statement up to its first parameter. */
+function firstText(query: unknown): string {
+  if (typeof query === 'string') return query;
+  const { queryChunks } = Object(query) as { readonly queryChunks?: readonly ({ value?: unknown } | null)[] };
+  const parts = queryChunks?.[0]?.value;
+  return Array.isArray(parts) && typeof parts[0] === 'string' ? parts[0] : '';
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null;
+}
