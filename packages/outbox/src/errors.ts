@@ -13,17 +13,16 @@ export class InvalidMessageError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#InvalidMessageError';
 }
 
-/** The tables are missing, or are not those of this version. Nothing was done. Code `OUTBOX_NOT_MIGRATED`. */
+/** The tables are missing, were emptied, or are not those of this version. Nothing was done. Code `OUTBOX_NOT_MIGRATED`. */
 export class OutboxNotMigratedError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#OutboxNotMigratedError';
 
-  constructor(what: string, options?: QuorateErrorOptions) {
-    super(
-      'OUTBOX_NOT_MIGRATED',
-      `${what}; run migrate(db, outboxSchema) on this database, or check the option schema. ` +
-        'If migrate finds nothing to do, tables or functions were dropped or not copied: restore them from a dump',
-      options,
-    );
+  /** `hasAdvice` says that `what` already tells what to do. */
+  constructor(what: string, options?: QuorateErrorOptions, hasAdvice = false) {
+    const advice =
+      'run migrate(db, outboxSchema) on this database, or check the option schema. ' +
+      'If migrate finds nothing to do, tables or functions were dropped or not copied: restore them from a dump';
+    super('OUTBOX_NOT_MIGRATED', hasAdvice ? what : `${what}; ${advice}`, options);
   }
 }
 

@@ -101,3 +101,4 @@ export { schedulesOn, watchSchedules } from './schedules/schedules.js';
 export type { MessageGroup, QueueStore, Shelf } from './store-contracts/queue-store.js';
 export { columns } from './core/columns.js';
 export type { TopicOptionError } from './relay/options/topic-options.js';
+export { emptiedTableError } from './database/emptied-table.js';

@@ -14,6 +14,7 @@ import {
   randomId,
   type Runtime,
 } from '@quorate/runtime';
+import { isOutage } from '@quorate/runtime/internal';
 import { markIfDraining } from '@quorate/tcc-saga/internal';
 import type { Job } from './jobs.js';
 
@@ -27,6 +28,8 @@ export function lockClient(runtime: Runtime): string {
 /** The longest time after a tick for which its lock stays taken, so that an older replica that is late finds it so. */
 const MAX_LINGER_MS = 15_000;
 const RETRY_MS = 1_000;
+/** A shorter outage of the locks' server only delays a run, and is not reported. */
+const REPORT_OUTAGE_AFTER_MS = 5_000;
 
 /** The locks of running jobs. */
 export class JobLocks {
@@ -34,6 +37,8 @@ export class JobLocks {
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #lingering = new Map<string, Lease>();
+  /** The jobs whose last attempt to take the lock has failed with an error. Times are monotonic. */
+  readonly #failing = new Map<string, { readonly since: number; isReported: boolean }>();
   #running = 0;
 
   constructor(locks: Locks, runtime: Runtime, report: ErrorReporter) {
@@ -89,10 +94,12 @@ export class JobLocks {
     try {
       await this.#lingering.get(key)?.[Symbol.asyncDispose]();
       const lease = await this.#locks.tryAcquire(key);
+      runsElsewhere = !lease && tick.attempt === 1 && !tick.manual && (await this.#isHeldForTick(key));
+      this.#failing.delete(tick.job);
       if (lease !== undefined) return lease;
-      runsElsewhere = tick.attempt === 1 && !tick.manual && (await this.#isHeldForTick(key));
     } catch (error) {
       cause = error;
+      this.#reportIfLasting(tick.job, error);
     }
     if (!runsElsewhere) throw new RetryAfterError(RETRY_MS, { cause, usesAttempt: false });
     const skip = new SkipTickError(
@@ -100,6 +107,16 @@ export class JobLocks {
     );
     this.#report(skip, `the tick ${JSON.stringify(tick.id)} is skipped here`);
     throw skip;
+  }
+
+  /** Reports a job once until its lock works again. The scheduler does not report a run that is postponed. */
+  #reportIfLasting(job: string, error: unknown): void {
+    const now = this.#runtime.monotonic();
+    const failure = this.#failing.get(job) ?? { since: now, isReported: false };
+    this.#failing.set(job, failure);
+    if (failure.isReported || (isOutage(error) && now - failure.since < REPORT_OUTAGE_AFTER_MS)) return;
+    failure.isReported = true;
+    this.#report(error, `the job ${JSON.stringify(job)} cannot take its lock, and waits`);
   }
 
   /**

@@ -1,5 +1,6 @@
 /** The number of partitions of the outbox. It is fixed when the tables are made, and later starts take it from them. */
 import { outboxSchemaWith } from '@quorate/outbox';
+import { emptiedTableError } from '@quorate/outbox/internal';
 import { errorCode, type ErrorReportOptions, InvalidOptionError } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { qualify } from '@quorate/sql/internal';
@@ -21,7 +22,7 @@ export async function migrateOutbox(
     // The number is a part of the first migration's text.
     if (errorCode(error) !== 'MIGRATION_CHANGED') throw error;
     const stored = await storedPartitions(db);
-    if (stored === partitions || stored === 0) throw error;
+    if (stored === partitions) throw error;
     if (wanted !== undefined) throw wrongPartitions(option, wanted, stored);
     return migrate(db, { ...outboxSchemaWith({ partitions: stored }), ...reporting });
   }
@@ -38,7 +39,9 @@ async function storedPartitions(db: SqlDatabase<Dialect>): Promise<number> {
   const { rows } = await db.query(`select count(*) as found from ${table}`, undefined, {
     timeoutMs: TIMEOUT_MS,
   });
-  return Number(rows[0]?.['found']);
+  const stored = Number(rows[0]?.['found']);
+  if (stored === 0) throw emptiedTableError('outbox_partition');
+  return stored;
 }
 
 function wrongPartitions(option: string, wanted: number, stored: number): Error {

@@ -80,6 +80,6 @@ async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<
   if (behind.length > 0)
     throw new QuorateError(
       'SCHEMA_MISSING',
-      `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)}); see quorate migrate --help`,
+      `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)}); see quorate migrate --help. If they did run, the table quorate_migration was emptied`,
     );
 }

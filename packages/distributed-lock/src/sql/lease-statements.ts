@@ -1,7 +1,9 @@
 /** The statements of lease rows. */
-import { InvalidOptionError, numberOption } from '@quorate/runtime';
+import { numberOption } from '@quorate/runtime';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
+import { emptiedTableMessage } from '@quorate/sql/internal';
 import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
+import { LockBackendError } from '../errors.js';
 import { sql } from '../sql.gen.js';
 import { onTimeline, type TimelineColumns, timelineOf, type TimelineReader } from './lease-timeline.js';
 import { keyBytes } from './lock-sql.js';
@@ -28,12 +30,7 @@ export async function readRowOnTimeline(
 
 /** Throws if the floor's row is missing. */
 export function readOf(found: Found | undefined): LeaseRead {
-  if (found === undefined)
-    throw new InvalidOptionError(
-      'quorate_lock_floor',
-      undefined,
-      'a table with the row that the migration put into it',
-    );
+  if (found === undefined) throw new LockBackendError(undefined, emptiedTableMessage('quorate_lock_floor'));
   const { fence, state, floor, now_ms: nowMs } = found;
   return {
     row: fence === null ? undefined : { fence: toSafeInteger(fence), state: String(state) },

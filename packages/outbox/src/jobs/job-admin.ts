@@ -56,8 +56,11 @@ export function adminOf(
   hooks?: { prepare(): Promise<void>; changed(name: string): void },
 ): JobAdmin {
   const unknownJob = async (name: string): Promise<Error> => {
-    const names = [...(await store.survey()).states.keys()].sort().slice(0, 20).join(', ') || 'none';
-    return new OutboxError('UNKNOWN_JOB', `there is no job ${JSON.stringify(name)}; there are: ${names}`);
+    const names = [...(await store.survey()).states.keys()].sort().slice(0, 20).join(', ');
+    const known =
+      names ||
+      'none. If the table outbox_job was emptied, a scheduler adds its jobs again at its next poll or drain';
+    return new OutboxError('UNKNOWN_JOB', `there is no job ${JSON.stringify(name)}; there are: ${known}`);
   };
   const change = async (name: string, edit: (row: JobRow) => void): Promise<void> => {
     await hooks?.prepare();

@@ -1,5 +1,7 @@
+import { describeError } from '@quorate/runtime';
 import {
   type Dialect,
+  mysqlErrorNumber,
   type SqlDatabase,
   type SqlResult,
   type SqlRow,
@@ -10,6 +12,7 @@ import { channelOf, type Hints, hintsOf } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { CHANNEL, Hint } from '../messages/hints.js';
 import type { MessageRow } from '../messages/message.js';
+import { emptiedTableError } from '../database/emptied-table.js';
 import { lacksMigration, runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql } from './key-locks.js';
@@ -54,7 +57,7 @@ export async function storeMessages(db: SqlDatabase<Dialect>, given: readonly Me
   const { rows } = await db.query(sql['store.postgres'], columnsOf(given)).catch((error: unknown) => {
     throw explained(error);
   });
-  if (rows.length !== given.length) throw new OutboxNotMigratedError('outbox_settings has no row');
+  if (rows.length !== given.length) throw emptiedTableError('outbox_settings');
   const firsts = given.flatMap((row, at) => {
     const { partition, seq, createdAt, isFirst } = rows[at] ?? {};
     return Number(isFirst) === 1
@@ -97,7 +100,7 @@ async function insertPostgres(
   }
   const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows), reachable]);
   // The partition comes from the row of outbox_settings, so that no publisher can disagree with the relays.
-  if (written.rows.length !== rows.length) throw new OutboxNotMigratedError('outbox_settings has no row');
+  if (written.rows.length !== rows.length) throw emptiedTableError('outbox_settings');
   return wantedIn(written);
 }
 
@@ -107,7 +110,9 @@ async function schedulePostgres(
   reachable: string,
 ): Promise<string | undefined> {
   const times = rows.map(({ deliverAt }) => deliverAt);
-  return wantedIn(await tx.query(sql['schedule.postgres'], [...columnsOf(rows), times, reachable]));
+  const written = await tx.query(sql['schedule.postgres'], [...columnsOf(rows), times, reachable]);
+  if (written.rows.length === 0 && written.rowCount === 0) throw emptiedTableError('outbox_settings');
+  return wantedIn(written);
 }
 
 function columnsOf(rows: readonly MessageRow[]): unknown[] {
@@ -159,6 +164,14 @@ async function insertRows(
       `insert into ${table} (\`partition\`, created_at, ${columns}${isScheduled ? ', deliver_at' : ''})
        values ${Array.from({ length: count }, () => places).join(', ')}`,
       values,
-    );
+    ).catch((error: unknown) => {
+      throw lacksPartition(error) ? emptiedTableError('outbox_settings', { cause: error }) : error;
+    });
   }
+}
+
+/** Without the row of outbox_settings the partition is null, which MySQL (1048) and SQLite (23502) refuse. */
+function lacksPartition(error: unknown): boolean {
+  if (mysqlErrorNumber(error) === 1048) return true;
+  return sqlStateOf(error) === '23502' && describeError(error).includes('.partition');
 }

@@ -36,7 +36,8 @@ export async function lockKeysInMysql(tx: SqlTransaction<Dialect>, hashes: reado
   const buckets = [...new Set(hashes.map((hash) => (hash >>> 0) % BUCKETS))].sort((a, b) => a - b);
   const slots = `from outbox_lock where slot in (${listOf([...new Set(hashes.map(slotOf))])})`;
   try {
-    let rows = `select ${listOf(buckets)} ${slots} lock in share mode`;
+    // The count yields a row even if outbox_lock was emptied, so the key is still locked.
+    let rows = `select ${listOf(buckets)} + 0 * count(*) ${slots} lock in share mode`;
     if (buckets.length > 1) {
       // It names the other table, so that it fails before it shares slots that would then be needed exclusively.
       await tx.query(

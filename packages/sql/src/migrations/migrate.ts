@@ -21,6 +21,7 @@ import { type AppliedMigration, pendingMigrations, type PreparedMigration } from
 import { checkEngine, engineNamed, engineOf } from '../engines.js';
 import { SqlError } from '../errors.js';
 import { theirs } from '../in-schema.js';
+import { explainRepeat } from './emptied-tables.js';
 import { keptRights } from './kept-rights.js';
 import { inShortAttempts, MYSQL_LIMITS, POSTGRES_LIMITS, runOnLiveTables } from './live-tables.js';
 import { checkSameWay, checkSearchPath } from './migration-place.js';
@@ -78,7 +79,8 @@ const GET_LOCK_SECONDS = 10;
  *
  * @throws MigrationError `MIGRATION_CHANGED` when one that ran was changed since; `MIGRATION_OUT_OF_ORDER` when
  * one was inserted before one that ran; `MIGRATION_UNSUPPORTED` when one has no SQL for this dialect. `MIGRATION_ELSEWHERE` when
- * the toolkit's tables that it finds may be another application's. UnsupportedEngineError. Errors of statements are the driver's own.
+ * the toolkit's tables that it finds may be another application's. `MIGRATION_UNRECORDED` when one of the toolkit's finds its own
+ * result, as after `quorate_migration` was emptied. UnsupportedEngineError. Other errors of statements are the driver's own.
  * @example
  * ```ts
  * await migrate(db, outboxSchema); // the tables of a package
@@ -123,7 +125,11 @@ export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions)
   const ran: number[] = [];
   const attempt = (): Promise<void> =>
     (db.dialect === 'mysql' ? migrateMysql : migrateInTransactions)(db, set, ran);
-  await (set.isOurs && db.dialect !== 'sqlite' ? inShortAttempts(set, attempt) : attempt());
+  try {
+    await (set.isOurs && db.dialect !== 'sqlite' ? inShortAttempts(set, attempt) : attempt());
+  } catch (error) {
+    throw set.isOurs ? explainRepeat(set.name, error) : error;
+  }
   return { applied: [...new Set(ran.map((id) => Math.abs(id)))] };
 }
 

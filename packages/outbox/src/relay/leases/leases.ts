@@ -7,13 +7,22 @@ import {
   type Timer,
   validUntilMs,
 } from '@quorate/runtime';
-import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
+import {
+  HealthTracker,
+  Lease,
+  type Loop,
+  renewalSchedule,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
 import { planLeases } from '../../core/assignment.js';
 import { planClaims, type TopicSet } from '../../core/topics.js';
 import { LeaseLostError } from '../../errors.js';
 import { outboxEvents } from '../../events.js';
 import type { Failures } from '../options/failures.js';
+import { emptiedTableError } from '../../database/emptied-table.js';
 import { ServerHistory, historyOf, setHistory } from '../../database/history.js';
 import type { PeerCheck } from '../options/peer-check.js';
 import type {
@@ -71,6 +80,8 @@ export class LeaseKeeper<T extends object> {
   readonly #owner: string;
   readonly #leaseMs: number;
   readonly #hooks: LeaseKeeperHooks<T>;
+  /** Has a problem while the table of partitions is empty. Heartbeats then succeed, and no message is delivered. */
+  readonly #tableHealth: HealthTracker;
   readonly #held = new Map<number, Hold>();
   /** The claim under which each message was fetched, if any. */
   readonly #claimOf = new WeakMap<Fetched<T>, TopicClaim>();
@@ -121,6 +132,9 @@ export class LeaseKeeper<T extends object> {
     this.#leaseMs = options.leaseMs;
     this.#hooks = hooks;
     this.#keys = keys;
+    this.#tableHealth = new HealthTracker(options.runtime, {
+      report: (error) => options.failures.report(error, 'the relay cannot deliver any message'),
+    });
   }
 
   /** The partitions held. */
@@ -242,7 +256,7 @@ export class LeaseKeeper<T extends object> {
   }
 
   health(): Health | undefined {
-    return this.#loop?.health();
+    return this.#loop && worstHealth(this.#loop.health(), this.#tableHealth.health());
   }
 
   /** Gives up the leased keys and the draining partitions on which nothing in flight depends any more. */
@@ -300,6 +314,8 @@ export class LeaseKeeper<T extends object> {
     this.#renewal.nextSentAt ??= sentAt;
     const notePaused = this.#hooks.beforeHeartbeat();
     const beat = await this.#store.heartbeat(leasesOf([...this.#held.values()]), signal);
+    if (beat.partitions > 0) this.#tableHealth.regains('partitions');
+    else this.#tableHealth.lacks('partitions', emptiedTableError('outbox_partition'));
     const claims = [...this.#held.values()].filter(isClaim);
     const claimed = claims.length === 0 ? [] : await this.#claims.renew(claims, signal);
     signal.throwIfAborted();
