@@ -12,6 +12,7 @@ export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
 export type { QuorateSchedules, SagaSchedule, TaskSchedule } from './schedules.js';
 export type { SessionDatabase, SessionOf } from './session-database.js';
+export type { InspectorRoute } from './inspector-route.js';
 export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 export type { Subscribers } from '@quorate/brokers';
 // What a service writes its handlers, sagas and probes with.

@@ -4,7 +4,6 @@
  * Each evaluation of that module calls `sharedQuorate` again. All calls with one name share a slot, which holds the newest
  * options and the instance. Loading the module starts nothing, because a build loads it too.
  */
-import type { Inspector } from '@quorate/inspector';
 import type { Topics } from '@quorate/outbox';
 import {
   asError,
@@ -21,6 +20,7 @@ import {
 } from '@quorate/runtime';
 import { processWide, settleWithin } from '@quorate/runtime/internal';
 import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
+import { type InspectorRoute, inspectorRoute } from './inspector-route.js';
 import { quorate } from './quorate.js';
 import type { SessionDatabase } from './session-database.js';
 
@@ -44,8 +44,8 @@ export interface SharedQuorate<Events extends object = Topics, Instance = Quorat
   get(): Promise<Instance>;
   /** A route for the probes of `healthHandler`. An instance that has not started yet is alive, but not ready. */
   healthRoute(options?: HealthHandlerOptions): (request: Request) => Promise<Response>;
-  /** A route for the inspector, for GET and POST. Its options are checked at the first request. */
-  inspectorRoute(options: Parameters<Quorate['inspector']>[0]): (request: Request) => Promise<Response>;
+  /** A route for the inspector, for GET and POST. Its options are checked at the first request. Close it before your server. */
+  inspectorRoute(options: Parameters<Quorate['inspector']>[0]): InspectorRoute;
 }
 
 interface Slot<Events extends object> {
@@ -99,15 +99,7 @@ export function sharedQuorate<Events extends object>(
   return {
     get,
     healthRoute: (healthOptions) => healthRoute(name, get, healthOptions),
-    inspectorRoute(inspectorOptions) {
-      const pages = new WeakMap<object, Inspector>();
-      return async (request) => {
-        const q = await get();
-        const page = pages.get(q) ?? q.inspector(inspectorOptions);
-        pages.set(q, page);
-        return page.fetch(request);
-      };
-    },
+    inspectorRoute: (inspectorOptions) => inspectorRoute(get, (q) => q.inspector(inspectorOptions)),
   };
 }
 

@@ -85,3 +85,4 @@ export {
   type WorkerReports,
 } from './health/queue-watch.js';
 export { withAbortKind } from './errors/abort-kind.js';
+export { endWithServer } from './scheduling/server-close.js';

@@ -11,7 +11,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { endWithServer, withDeadline } from '@quorate/runtime/internal';
 import { grantOf } from './access.js';
 import { auditLog } from './audit.js';
 import { boundedBackend, silenceMs, timeoutOption } from '../mirror/bounded-backend.js';
@@ -246,6 +246,8 @@ async function answer(host: Host, request: IncomingMessage, response: ServerResp
     stop.abort();
   });
   if (response.destroyed) return;
+  // Broken off like any watch that cannot continue, so that its client does not take this for a regular end.
+  endWithServer(response, () => response.destroy());
   response.writeHead(200, {
     'content-type': 'application/x-ndjson',
     // Otherwise nginx, or a middleware that compresses, holds the lines back.

@@ -3,6 +3,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import {
+  abortable,
   describeError,
   type Health,
   integerOption,
@@ -14,7 +15,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { redacted } from '@quorate/runtime/internal';
+import { endWithServer, redacted } from '@quorate/runtime/internal';
 import { Access } from './access.js';
 import { fetchHandler } from './fetch-handler.js';
 import { frameReader } from './frame.js';
@@ -209,6 +210,12 @@ export function createInspector(options: InspectorOptions): Inspector {
     read: () => Promise<string>,
     refreshMs?: number,
   ): Promise<void> {
+    // nginx holds a response back until its buffer is full, unless this header is set.
+    const headers: Record<string, string> = {
+      ...HEADERS,
+      'content-type': 'text/event-stream',
+      'x-accel-buffering': 'no',
+    };
     const left = new AbortController();
     const leave = (): void => {
       left.abort();
@@ -217,18 +224,20 @@ export function createInspector(options: InspectorOptions): Inspector {
     closing.signal.addEventListener('abort', leave);
     // A browser comes back by itself when the close has ended its stream.
     if (closing.signal.aborted || response.closed) leave();
+    // It must not keep its connection busy that way, because a server behind a route would wait for it.
+    if (closing.signal.aborted) headers['connection'] = 'close';
     const { signal } = left;
-    void serverClosed(response, signal).then(leave, () => undefined);
-    // nginx holds a response back until its buffer is full, unless this header is set.
-    response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' });
+    endWithServer(response, leave);
+    response.writeHead(200, headers);
     try {
       let sent = '';
       let tookBeforeMs = 0;
       while (!signal.aborted) {
         const begunAt = runtime.monotonic();
-        const view = await read().catch((error: unknown) =>
+        const reading = read().catch((error: unknown) =>
           JSON.stringify({ error: redacted(describeError(error)) }),
         );
+        const view = await abortable(reading, signal);
         // An empty message tells the viewer that the view is still true.
         const flushed = response.write(view === sent ? 'data:\n\n' : `data: ${view}\n\n`);
         sent = view;
@@ -316,20 +325,6 @@ export function createInspector(options: InspectorOptions): Inspector {
       );
     },
   };
-}
-
-/**
- * Resolves when the server of a response has stopped listening, and rejects when `signal` aborts. A server that closes waits
- * for all its connections, and no event says that it does. So a stream has to look, in the real time of that server, and must
- * not leave its connection open behind it.
- */
-async function serverClosed(response: ServerResponse, signal: AbortSignal): Promise<void> {
-  const { server } = (response.socket ?? {}) as { readonly server?: { readonly listening?: boolean } };
-  const isListening = (): boolean => server?.listening === true;
-  // An adapter without a server of its own, as in a serverless function.
-  if (!isListening()) return new Promise(() => undefined);
-  response.shouldKeepAlive = false;
-  while (isListening()) await sleep(systemRuntime, REFRESH_MS, { signal, keepAlive: false });
 }
 
 function checkRights(rights: unknown, panels: readonly Panel[]): void {
