@@ -29,7 +29,7 @@ interface MethodTask {
 export function OnTask<Input, Result, Progress, Tx = SqlTransaction>(
   task: TaskDeclaration<Input, Result, Progress>,
   options?: TaskOptions<NoInfer<Input>, NoInfer<Result>, Tx>,
-): <Method extends (input: Input, context: TaskContext<Progress>) => Result | Promise<Result>>(
+): <Method extends (input: Input, context: Required<TaskContext<Progress>>) => Result | Promise<Result>>(
   target: object,
   name: string | symbol,
   descriptor: TypedPropertyDescriptor<Method>,

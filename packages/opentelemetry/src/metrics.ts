@@ -120,6 +120,11 @@ export function recordMetrics(meter: Meter, naming: Naming): () => void {
   const attemptsFailed = counter('quorate.saga.step.failures', 'attempt', 'Failed attempts of steps');
   const stuck = counter('quorate.saga.stuck', 'attempt', 'Attempts of sagas that make no progress');
   const leasesLost = counter('quorate.saga.leases.lost', 'saga', 'Sagas that another process took over');
+  const takeovers = counter(
+    'quorate.saga.takeovers',
+    'saga',
+    'Tasks and sagas that this process took over after their lease had expired',
+  );
   on(eventChannel<SagaEvents['step']>('tcc-saga', 'step'), ({ point, definition }) => {
     if (point === 'ended') ended.add(1, { 'quorate.saga.definition': definition });
   });
@@ -139,6 +144,9 @@ export function recordMetrics(meter: Meter, naming: Naming): () => void {
   });
   on(eventChannel<SagaEvents['leaseLost']>('tcc-saga', 'lease-lost'), () => {
     leasesLost.add(1);
+  });
+  on(eventChannel<SagaEvents['takenOver']>('tcc-saga', 'taken-over'), ({ definition, kind }) => {
+    takeovers.add(1, { 'quorate.saga.definition': definition, 'quorate.saga.kind': kind });
   });
 
   const requests = seconds('quorate.transport.request.duration', 'From a request to its answer');

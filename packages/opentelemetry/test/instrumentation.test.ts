@@ -364,6 +364,15 @@ describe('metrics', () => {
     ]);
   });
 
+  it('count takeovers by definition and kind', async () => {
+    for (const kind of ['task', 'task', 'saga'] as const)
+      tccSagaEvents.takenOver.publish({ id: 'it', definition: `a ${kind}`, kind, owner: 'me' });
+    expect(await recorder.metric('quorate.saga.takeovers')).toMatchObject([
+      { attributes: { 'quorate.saga.definition': 'a task', 'quorate.saga.kind': 'task' }, value: 2 },
+      { attributes: { 'quorate.saga.definition': 'a saga', 'quorate.saga.kind': 'saga' }, value: 1 },
+    ]);
+  });
+
   it('come from channels that exist', () => {
     const channels = [
       ...Object.values(lockEvents),

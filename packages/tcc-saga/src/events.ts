@@ -65,6 +65,15 @@ export interface LeaseLostEvent {
   readonly owner: string;
 }
 
+/** A coordinator continues a task or saga whose lease had expired, usually because its worker died. A TCC does not publish this. */
+export interface TakenOverEvent {
+  readonly id: string;
+  readonly definition: string;
+  readonly kind: 'task' | 'saga';
+  /** The coordinator that has taken it over. */
+  readonly owner: string;
+}
+
 /** Something in the background failed and will be tried again, such as a query while the database is unavailable. */
 export interface CoordinatorErrorEvent {
   readonly owner: string;
@@ -79,11 +88,13 @@ export const tccSagaEvents: {
   readonly attemptFailed: EventChannel<AttemptFailedEvent>;
   readonly stuck: EventChannel<StuckEvent>;
   readonly leaseLost: EventChannel<LeaseLostEvent>;
+  readonly takenOver: EventChannel<TakenOverEvent>;
   readonly error: EventChannel<CoordinatorErrorEvent>;
 } = {
   step: eventChannel('tcc-saga', 'step'),
   attemptFailed: eventChannel('tcc-saga', 'attempt-failed'),
   stuck: eventChannel('tcc-saga', 'stuck'),
   leaseLost: eventChannel('tcc-saga', 'lease-lost'),
+  takenOver: eventChannel('tcc-saga', 'taken-over'),
   error: eventChannel('tcc-saga', 'error'),
 };

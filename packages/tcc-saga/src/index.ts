@@ -125,6 +125,7 @@ export {
   type StepEvent,
   type StepPoint,
   type StuckEvent,
+  type TakenOverEvent,
   tccSagaEvents,
 } from './events.js';
 export {

@@ -41,7 +41,7 @@ import {
 import { needsPlace, successorIn } from '../../tasks/task-rows.js';
 import { asAttempted } from '../../tasks/core/task-state.js';
 import { inputOf, type StoredOutput, storedOutput } from '../../values.js';
-import type { StuckEvent } from '../../events.js';
+import { type StuckEvent, tccSagaEvents } from '../../events.js';
 import { afterReopening } from './history.js';
 import { isConflictText } from '../../participant/error-kinds.js';
 import type { FencedWriter, Saved } from './fenced-writer.js';
@@ -337,6 +337,7 @@ export class Journal implements RunDriver {
       return;
     }
     const count = Math.max(0, attempts - 1 - claims - sparedDeaths);
+    if (count > 0) this.#announceTakeover();
     const verdict = afterLostLeases(count > 0 ? this.#asAttempted(record) : record, {
       count,
       survivors: this.mail.flatMap(({ survivor }) => survivor ?? []),
@@ -356,6 +357,12 @@ export class Journal implements RunDriver {
       this.run.report('load', error);
       this.run.stopAsLost();
     });
+  }
+
+  #announceTakeover(): void {
+    const { id, instance, isTask } = this.run;
+    const kind = isTask ? 'task' : 'saga';
+    tccSagaEvents.takenOver.publish({ id, definition: instance.definition, kind, owner: this.#host.owner });
   }
 
   /** The record as the runs that lost their leases had it. Only a function saga stores every change before its attempt. */

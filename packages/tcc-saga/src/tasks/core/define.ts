@@ -11,7 +11,10 @@ import { defineSaga } from '../../function/define.js';
 
 export { TASK_STEP };
 
-/** The second argument of a task's function. Like the context of a step, it is a call for `barrier`. */
+/**
+ * The second argument of a task's function. Like the context of a step, it is a call for `barrier`. A worker gives the function all
+ * members, as a `Required<TaskContext>`. Some are optional here, so that a test that builds a context can leave them out.
+ */
 export interface TaskContext<Progress = unknown> extends StepContext<
   unknown,
   Readonly<Record<string, unknown>>,
@@ -19,6 +22,13 @@ export interface TaskContext<Progress = unknown> extends StepContext<
 > {
   /** The id of the task. */
   readonly id: string;
+  /**
+   * Whether an ordinary error would use up the task's attempts. Polls, outages and hand-overs raise `attempt` without using one, so do not
+   * compare that with `maxAttempts`. A deadline, `cancel`, `replace` or a `NonRetryableError` can end the task earlier.
+   */
+  readonly isLastAttempt?: boolean;
+  /** The time at which the task was begun, by the database's clock. It equals `createdAt` of `read`. */
+  readonly createdAt?: Date;
   /** Publishes how far the task has come, in at most 4 KiB of JSON, and restarts its `timeoutMs`. See {@link setProgress}. */
   readonly setProgress: (progress: Progress) => void;
 }
@@ -108,7 +118,7 @@ export function declareTask<Input = unknown, Result = unknown, Progress = unknow
  */
 export function defineTask<Input = unknown, Result = unknown, Progress = unknown, Tx = SqlTransaction>(
   name: string | TaskDeclaration<Input, Result, Progress>,
-  run: (input: Input, context: TaskContext<Progress>) => Result | Promise<Result>,
+  run: (input: Input, context: Required<TaskContext<Progress>>) => Result | Promise<Result>,
   options: TaskOptions<NoInfer<Input>, NoInfer<Result>, Tx> = {},
 ): Task<Input, Result, Progress> {
   functionOption('run', run);
@@ -135,12 +145,16 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
         branch,
         op,
         attempt,
+        isLastAttempt: (context as Pick<TaskContext, 'isLastAttempt'>).isLastAttempt ?? false,
         progress,
         outputs,
         input,
         setProgress: (value) => setProgress(context, value),
         get caller() {
           return (context as Required<typeof context>).caller;
+        },
+        get createdAt() {
+          return new Date(context.caller?.begunMs ?? NaN);
         },
         get signal() {
           return context.signal;

@@ -125,13 +125,14 @@ export class TaskRun implements SagaDriver {
       limits,
       known,
     } as const;
+    const isLastAttempt = (known.attempts ?? 0) + 1 >= limits.attempts;
     const answer = (this.#answer = deferred());
-    this.#call(call).then(answer.resolve, answer.reject);
+    this.#call(call, isLastAttempt).then(answer.resolve, answer.reject);
     let result: StepResult | undefined;
     try {
       result = await answer.promise;
     } catch (error) {
-      const isRepeated = this.#task.reason === undefined && (known.attempts ?? 0) + 1 < limits.attempts;
+      const isRepeated = this.#task.reason === undefined && !isLastAttempt;
       result = resultOfError(run, call, error, isRepeated, false);
     }
     if (run.isStopped()) return;
@@ -140,7 +141,7 @@ export class TaskRun implements SagaDriver {
   }
 
   /** Calls the function. Resolves with undefined if its permits have expired before that. */
-  #call(call: StepAttempt): Promise<StepResult | undefined> {
+  #call(call: StepAttempt, isLastAttempt: boolean): Promise<StepResult | undefined> {
     const run = this.#run;
     const { clearance, definition, settings, lender } = this.#claim;
     return run.attempt('run', call.name, call.limits, (control, progress) =>
@@ -153,6 +154,7 @@ export class TaskRun implements SagaDriver {
           () => (taken.signal = control.signal),
           progress,
         );
+        Object.assign(context, { isLastAttempt });
         const returned = await lender.during(() => settings.call(context as never));
         const result = {
           outcome: 'succeeded',
