@@ -12,7 +12,7 @@ import { sqlLogSchema } from '@quorate/durable-log/sql';
 import { idempotencySchema } from '@quorate/http';
 import { inboxSchema, outboxSchema } from '@quorate/outbox';
 import { replicationSchema } from '@quorate/replication-adapters/sql';
-import { deferred, errorCode } from '@quorate/runtime';
+import { deferred, errorCode, systemRuntime } from '@quorate/runtime';
 import { type Dialect, isLockTimeout, migrate, type SqlDatabase } from '@quorate/sql';
 import { knexTransaction } from '@quorate/sql/knex';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
@@ -187,7 +187,7 @@ const MEMBERS: Record<string, [Dialect[], (db: Db, empty: () => Promise<unknown>
       await empty();
       await publish({});
       expect([await drain(), errors]).toEqual([['event'], []]);
-      const past = db.dialect === 'postgres' ? `now() - interval '1 minute'` : String(Date.now() - 60_000);
+      const past = db.dialect === 'postgres' ? `now() - interval '1 minute'` : String(systemRuntime.now() - 60_000);
       await db.query(`insert into outbox_relay (owner, lease_until) values ('crashed', ${past})`);
       await publish({});
       expect(await drain()).toEqual(['event']);
@@ -257,7 +257,7 @@ const MEMBERS: Record<string, [Dialect[], (db: Db, empty: () => Promise<unknown>
       const broker = postgresBroker(db as SqlDatabase, { onError: () => undefined });
       onTestFinished(() => broker.close());
       const record = { id: 'a', topic: 'placed', key: 'a', payload: '1', headers: {}, createdAt: 0 };
-      const send = async () => (await broker.publish([record as never], AbortSignal.timeout(60_000)))[0];
+      const send = async () => (await broker.publish([record as never], new AbortController().signal))[0];
       const subscribe = (handle: () => void) => broker.subscribe(['placed'], 'mail', handle);
       await (await subscribe(() => undefined)).close();
       await empty();
@@ -371,7 +371,9 @@ test('a test inside a transaction that is rolled back sees what the manual says'
   const builder = knex({ client: 'pg', connection: url });
   onTestFinished(() => builder.destroy());
   const outer = await builder.transaction();
-  onTestFinished(async () => void (await outer.rollback()));
+  onTestFinished(async () => {
+    await outer.rollback();
+  });
   const spy = vi.spyOn(q.outbox, 'publish');
   const request = { id: 'invoice/1', input: undefined };
   await outer.transaction(async (trx) => {

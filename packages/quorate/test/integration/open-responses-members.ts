@@ -7,7 +7,7 @@ import { configHandler, grantAccess } from '@quorate/config-and-naming/http';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
 import { memoryBackend as memoryLocks } from '@quorate/distributed-lock/memory';
 import { createInspector, type Inspector, type Panel } from '@quorate/inspector';
-import { deferred } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import Database from 'better-sqlite3';
 import { sharedQuorate } from 'quorate';
 import { z } from 'zod';
@@ -54,7 +54,7 @@ export class Target {
   async flood(): Promise<void> {
     for (let round = 0, blocked = 0; blocked < 20; round++) {
       await this.change(String(round).padEnd(50_000, 'x'));
-      await new Promise((resolve) => setTimeout(resolve, 2));
+      await sleep(systemRuntime, 2);
       blocked = this.isBlocked() ? blocked + 1 : 0;
     }
   }
@@ -78,7 +78,7 @@ function panelOn(target: Target): Panel {
 }
 
 const PAGE = { path: '/?panel=Orders', token: TOKEN };
-const nodeListener = (fetch: Parameters<typeof getRequestListener>[0]) =>
+export const nodeListener = (fetch: Parameters<typeof getRequestListener>[0]) =>
   getRequestListener(fetch, { overrideGlobalObjects: false }) as RequestListener;
 
 function inspectorOn(mount: (inspector: Inspector) => Pick<Served, 'listener' | 'beforeServer'>) {

@@ -4,17 +4,16 @@ import { once } from 'node:events';
 import { Agent, createServer, get, type IncomingMessage, type RequestListener } from 'node:http';
 import { type AddressInfo, createServer as createTcpServer } from 'node:net';
 import { spawn } from 'node:child_process';
-import { getRequestListener } from '@hono/node-server';
 import { deferred } from '@quorate/runtime';
 import Database from 'better-sqlite3';
 import { sharedQuorate } from 'quorate';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { MEMBERS, type Served, Target, TOKEN } from './open-responses-members.js';
+import { MEMBERS, nodeListener, type Served, Target, TOKEN } from './open-responses-members.js';
 
 async function listen(listener: RequestListener) {
   const server = createServer(listener).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return { server, port: (server.address() as AddressInfo).port };
 }
 
@@ -153,7 +152,7 @@ test('a route that is closed answers a request that waits for the start, and sta
   const asked = deferred();
   const starting = sharedQuorate('starting', () => (asked.resolve(), new Promise<never>(() => undefined)));
   const route = starting.inspectorRoute({ token: TOKEN });
-  const { port } = await listen(getRequestListener(route, { overrideGlobalObjects: false }));
+  const { port } = await listen(nodeListener(route));
   const answer = clientOf(port, { path: '/?overview', token: TOKEN }).open();
   await asked.promise;
   await route.close();
