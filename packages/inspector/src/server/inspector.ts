@@ -228,6 +228,8 @@ export function createInspector(options: InspectorOptions): Inspector {
     if (closing.signal.aborted) headers['connection'] = 'close';
     const { signal } = left;
     endWithServer(response, leave);
+    // Otherwise the connection would stay open behind the stream.
+    response.shouldKeepAlive = false;
     response.writeHead(200, headers);
     try {
       let sent = '';

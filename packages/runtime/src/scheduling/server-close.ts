@@ -9,7 +9,6 @@ import { sleep } from './abort.js';
 export interface OpenResponse {
   readonly socket?: object | null;
   readonly closed?: boolean;
-  shouldKeepAlive: boolean;
   once(event: 'close', listener: () => void): unknown;
   destroy(): unknown;
 }
@@ -23,13 +22,11 @@ const POLL_MS = 1_000;
 
 /**
  * Calls `end` once the server has stopped listening. A response that is still open a moment later, because its reader is slow, is
- * destroyed. Call it before the head is written. Does nothing under an adapter without a server, as in a serverless function.
+ * destroyed. Does nothing under an adapter without a server, as in a serverless function.
  */
 export function endWithServer(response: OpenResponse, end: () => void): void {
   const { server } = (response.socket ?? {}) as { readonly server?: HttpServer | null };
   if (server === undefined || server === null || response.closed === true) return;
-  // Otherwise the connection would stay open behind the stream.
-  response.shouldKeepAlive = false;
   const closed = new AbortController();
   response.once('close', () => closed.abort());
   const pause = (): Promise<void> =>
