@@ -187,7 +187,8 @@ const MEMBERS: Record<string, [Dialect[], (db: Db, empty: () => Promise<unknown>
       await empty();
       await publish({});
       expect([await drain(), errors]).toEqual([['event'], []]);
-      const past = db.dialect === 'postgres' ? `now() - interval '1 minute'` : String(systemRuntime.now() - 60_000);
+      const past =
+        db.dialect === 'postgres' ? `now() - interval '1 minute'` : String(systemRuntime.now() - 60_000);
       await db.query(`insert into outbox_relay (owner, lease_until) values ('crashed', ${past})`);
       await publish({});
       expect(await drain()).toEqual(['event']);
