@@ -60,6 +60,7 @@ export interface Inbox {
    * and comes again in its order. That needs the message itself, not its id or a copy.
    *
    * It costs a savepoint, unless it is the first step of a `SqlDatabase.transaction`. There a failure begins the transaction anew.
+   * On MySQL and MariaDB it costs two in the transaction of an ORM or a driver.
    *
    * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
    * `SqlDatabase.transaction` retries.
@@ -228,9 +229,10 @@ export function createInbox(options: InboxOptions): Inbox {
         transactionOption('tx', tx, ...DIALECTS);
         const identity = identify(message);
         const run = (): Promise<Taken<R>> => take(own(tx), identity, historyOf(message), work);
-        // If `work` has caught a deadlock that we did not see, the mark may be that of a duplicate by now. The release then fails.
-        if (tx.dialect === 'mysql' && !isOwnTransaction(tx)) return finish(await undoable(tx, run));
-        return undoable(tx, async () => finish(await run()));
+        // If `work` has caught a deadlock that we did not see, the mark may be that of a duplicate by now. The release of the inner
+        // savepoint then fails, before the result is stored. The outer one undoes the work if the result cannot be stored.
+        const mayMissDeadlock = tx.dialect === 'mysql' && !isOwnTransaction(tx);
+        return undoable(tx, async () => finish(await (mayMissDeadlock ? undoable(tx, run) : run())));
       });
     },
     async transaction(db, message, work, transactionOptions = {}) {

@@ -112,6 +112,24 @@ describe.each(CLIENTS)('in a transaction of %s', (name) => {
     }
   });
 
+  it('the inbox leaves nothing if only its result is refused, so that a repeat stores one', async () => {
+    const [id, inbox] = [newName(), createInbox({ consumer: 'interrupted' })];
+    const take = (tx: SqlTransaction) => inbox.once(tx, id, () => site.write(tx, id, 'taken'));
+    await db.query(
+      `create trigger interrupt_result before update on inbox_seen for each row
+       if new.consumer = 'interrupted' then signal sqlstate '45000'; end if`,
+    );
+    await client(async (tx) => {
+      await site.write(tx, id, 'before');
+      await expect(take(tx)).rejects.toThrow();
+    }).finally(() => db.query('drop trigger interrupt_result'));
+    expect(await site.effectsOf(id)).toEqual(['before']);
+    expect([await client(take), await client(take)]).toEqual([
+      { outcome: 'executed', result: 'taken' },
+      { outcome: 'duplicate', result: 'taken' },
+    ]);
+  });
+
   it('the caller gets the deadlock, so that it can repeat its transaction', async () => {
     const inbox = createInbox({ consumer: 'stock' });
     const locked = newName();
