@@ -54,6 +54,31 @@ it('ends although the retries of a handler and of a task each become due while t
   expect(ran).toEqual(['task', 'handler', 'task']);
 });
 
+it('ends beside a failing handler that begins a task, and runs all that each of its calls has begun', async () => {
+  const [db, ran] = [new Sqlite(':memory:'), [] as string[]];
+  const publish = (topic: string) =>
+    q.db.transaction((tx) => q.outbox.publish(tx, { topic, key: 'order-1', payload: 1 }));
+  const task = defineTask('task', () => publish('audited').then(() => void ran.push('task')));
+  async function placed() {
+    await q.task(task).begin({ input: undefined });
+    // The outage ends at last, so that a drain which continues returns too.
+    if (ran.push('placed') < 30) throw new RetryAfterError(1_000, { usesAttempt: false });
+  }
+  const events = { placed, audited: () => void ran.push('audited') };
+  await using q = await testQuorate({ db, tasks: [task], events, onError() {} });
+  // Each task takes two seconds on the clock of the database.
+  db.function('unixepoch', { varargs: true }, (...args) => {
+    const seconds = q.now() / 1_000 + 2 * ran.filter((one) => one === 'task').length;
+    return args.includes('subsec') ? seconds : Math.floor(seconds);
+  });
+  await publish('placed');
+  const rounds = (count: number) => ['audited', 'placed', 'task'].flatMap((one) => Array(count).fill(one));
+  expect((await q.drain({})).workLeft).toBe(true);
+  expect(ran.toSorted()).toEqual(rounds(2));
+  await q.drain();
+  expect(ran.toSorted()).toEqual(rounds(4));
+});
+
 it('keeps its order if nothing awaits: jobs, then sagas, then events', async () => {
   const slow = (code: Piece['code'], ...causes: Piece[]): Piece => ({ code, causes, ms: 20 });
   const program = [slow('handler', { code: 'task' }), slow('task', { code: 'handler' }), slow('job')];

@@ -43,6 +43,7 @@ import type { Topics } from '../messages/message.js';
 import type { EventStores } from '../store-contracts/event-stores.js';
 import type { Stored, TakesStored } from '../store-contracts/message-table.js';
 import { storesOf } from '../stores/stores-of.js';
+import type { DefersRetries } from './reading/deferred-retries.js';
 import { finishVisit, publishDue } from './drain.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import {
@@ -71,7 +72,7 @@ export function relayOn<T extends object>(
   database: EventStores,
   options: Omit<RelayOptions<T>, 'db'>,
   link?: RelayLink,
-): TableRelay & TakesStored {
+): TableRelay & TakesStored & DefersRetries {
   if (options.listener !== undefined && !database.notifies)
     throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
   return new OutboxRelay(relaySettings(options, link), database, link?.service);
@@ -90,7 +91,7 @@ const SHOWN_AS = {
 
 type State = keyof typeof SHOWN_AS;
 
-class OutboxRelay<T extends object> implements TableRelay, TakesStored {
+class OutboxRelay<T extends object> implements TableRelay, TakesStored, DefersRetries {
   readonly topics: TopicAdmin;
   readonly #parts: RelayParts<T>;
   readonly #queues: QueueWatch;
@@ -202,6 +203,11 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
     return pipeline.takeStored(write, () => this.#state === 'running');
   }
 
+  deferRetries(mayDefer: () => boolean): Disposable {
+    const { retries } = this.#parts;
+    return retries.beginDrain(mayDefer);
+  }
+
   pause(): void {
     const { pauses } = this.#parts;
     pauses.pauseRelay();
@@ -298,7 +304,8 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
 
   async #visit(limit: DrainLimit | undefined): Promise<void> {
     const { signal } = this.#abandon;
-    const { courier, limited } = this.#parts;
+    const { courier, limited, retries } = this.#parts;
+    retries.beginVisit();
     const resume = limit && courier.windDownAt(limit);
     this.#move('new', 'visiting');
     try {
