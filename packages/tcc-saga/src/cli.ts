@@ -55,6 +55,11 @@ const filters: Readonly<Record<string, CliOption>> = {
     kind: 'filter',
     help: 'only those with this text in their input, results or errors',
   },
+  'waits-for': {
+    value: 'REASON',
+    kind: 'filter',
+    help: 'with limit, only those that wait for a limit, and none that is delayed, sleeps or fails',
+  },
   limit: { value: 'COUNT', kind: 'number', help: 'at most so many, 100 by default' },
 };
 
@@ -296,7 +301,7 @@ function filterOf(
   values: Values,
   statuses: readonly Instance['status'][] = [...UNDER_WAY, ...ENDED],
 ): ListFilter {
-  const { definition, status, key, labels, text } = values;
+  const { definition, status, key, labels, text, 'waits-for': waitsFor } = values;
   const numberOf = (name: string): number | undefined =>
     values[name] === undefined ? undefined : Number(values[name]);
   const seconds = numberOf('older-than-s');
@@ -314,6 +319,7 @@ function filterOf(
     ...(labels !== undefined && { labels: labelsOf(labels) }),
     ...(seconds !== undefined && { olderThanMs: seconds * 1000 }),
     ...(text !== undefined && { text }),
+    ...(waitsFor !== undefined && { waitsFor: choiceOption('--waits-for', waitsFor as 'limit', ['limit']) }),
     ...(limit !== undefined && { limit }),
   };
 }

@@ -1,5 +1,5 @@
 /** The commands of `quorate task`. */
-import { describeError } from '@quorate/runtime';
+import { describeError, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { withAnyDatabase } from '@quorate/sql/internal/open-database';
 import {
@@ -7,10 +7,12 @@ import {
   createCoordinator,
   declareTask,
   type SagaDatabase,
+  SagaNotFoundError,
   type TaskClient,
   taskClient,
   type TaskStatus,
 } from '@quorate/tcc-saga';
+import { internalsOf } from './coordinator/client/internals.js';
 import { withoutValues } from './stores/omissions.js';
 
 type Values = Readonly<Record<string, string>>;
@@ -31,7 +33,11 @@ export function withCoordinator<T>(
 function command(
   summary: string,
   options: Readonly<Record<string, CliOption>>,
-  run: (tasks: Tasks, values: Values) => Promise<Readonly<Record<string, unknown>>>,
+  run: (
+    tasks: Tasks,
+    values: Values,
+    coordinator: Coordinator<never>,
+  ) => Promise<Readonly<Record<string, unknown>>>,
 ): CliCommand {
   const name: CliOption = {
     value: 'NAME',
@@ -44,7 +50,7 @@ function command(
     options: { ...DATABASE_OPTIONS, name, ...options },
     run: (values) =>
       withCoordinator(values, (coordinator) =>
-        run(taskClient(coordinator, declareTask(values['name'] ?? '')), values),
+        run(taskClient(coordinator, declareTask(values['name'] ?? '')), values, coordinator),
       ),
   };
 }
@@ -69,9 +75,14 @@ export const taskCommands: Readonly<Record<string, CliCommand>> = {
         withoutValues({ status: status as TaskStatus | undefined, limit: Number(limit) }),
       );
       return Object.fromEntries(
-        found.map(({ id, status, createdAt, error }) => [
+        found.map(({ id, status, createdAt, error, cancelRequested, endedAt }) => [
           id,
-          { status, since: createdAt.toISOString(), ...(error !== undefined && { error }) },
+          {
+            status,
+            since: createdAt.toISOString(),
+            ...(error !== undefined && { error }),
+            ...(cancelRequested && endedAt === undefined && { cancelRequested }),
+          },
         ]),
       );
     },
@@ -104,10 +115,29 @@ export const taskCommands: Readonly<Record<string, CliCommand>> = {
   ),
   cancel: command(
     'Cancels a task, also one that runs. Answers told once the request is stored.',
-    { id },
-    async (tasks, { id = '' }) => {
-      await tasks.cancel(id);
-      return { [id]: 'told' };
+    {
+      id: { ...id, required: false },
+      taken: {
+        help: 'instead of --id: all that clear leaves because a worker has taken them, even a dead one',
+      },
+    },
+    async (tasks, { id, taken, name = '' }, coordinator) => {
+      if ((id === undefined) === (taken === undefined))
+        throw new InvalidOptionError('--id', id, 'given, or else --taken');
+      const answers = new Map<string, string>();
+      for (const one of id === undefined ? await internalsOf(coordinator).taskQueues.taken(name) : [id])
+        answers.set(
+          one,
+          await tasks.cancel(one).then(
+            () => 'told',
+            (error: unknown) => {
+              // Any other failure leaves a task that may still start, so the command must not succeed.
+              if (id !== undefined || !(error instanceof SagaNotFoundError)) throw error;
+              return 'has ended';
+            },
+          ),
+        );
+      return Object.fromEntries(answers);
     },
   ),
   clear: command('Removes all tasks of a name that wait.', {}, async (tasks) => ({

@@ -44,6 +44,12 @@ export interface ResendOptions {
    * @defaultValue false
    */
   readonly dryRun?: boolean;
+  /**
+   * Withholds a saga's later runs, tries and confirms after a call with the outcome `different`, because they may carry the old
+   * result, such as a number that now means nothing or something else. Compensations and cancels are still sent.
+   * @defaultValue false
+   */
+  readonly withholdAfterDifferent?: boolean;
 }
 
 /** One operation of a step, and what {@link resendCalls} has done with it. A step that uses `each` counts as one. */
@@ -96,8 +102,9 @@ export async function* resendCalls(
   options: ResendOptions,
 ): AsyncGenerator<ResentCall, void> {
   const parts = internalsOf(coordinator);
-  const { barrierMs, dryRun = false } = checked(parts, options);
-  /** The worst outcome among the calls of each saga that did not take effect. */
+  const { barrierMs, dryRun = false, withholdAfterDifferent = false } = checked(parts, options);
+  const withholding = ['refused', 'failed', 'withheld', ...(withholdAfterDifferent ? ['different'] : [])];
+  /** For each saga, the outcome because of which its later calls are withheld. */
   const troubles = new Map<string, Report['outcome']>();
   for (const call of await plan(parts, options)) {
     const { id, definition, step, op } = call;
@@ -106,15 +113,26 @@ export async function* resendCalls(
       trouble === 'failed' || (trouble !== undefined && !isUndo(op))
         ? withheld(call.obstacle ?? `an earlier call of its saga has the outcome ${trouble}`)
         : await resend(parts, call, barrierMs, dryRun).catch(failed);
-    if (trouble !== 'failed' && ['refused', 'failed', 'withheld'].includes(report.outcome))
-      troubles.set(id, report.outcome);
+    if (trouble !== 'failed' && withholding.includes(report.outcome)) troubles.set(id, report.outcome);
     yield { id, definition, step, op, ...report };
   }
 }
 
 function checked({ definitions }: Internals, options: ResendOptions): ResendOptions {
-  const names = { steps: true, since: true, barrierMs: true, dryRun: true } as const;
-  const { steps, since, barrierMs, dryRun = false } = optionNames('options', options, names);
+  const names = {
+    steps: true,
+    since: true,
+    barrierMs: true,
+    dryRun: true,
+    withholdAfterDifferent: true,
+  } as const;
+  const {
+    steps,
+    since,
+    barrierMs,
+    dryRun = false,
+    withholdAfterDifferent = false,
+  } = optionNames('options', options, names);
   if (!isPlainObject(steps) || Object.keys(steps).length === 0)
     throw new InvalidOptionError('steps', steps, "an object such as { order: ['reserve'] }");
   for (const [name, wanted] of Object.entries<unknown>(steps)) {
@@ -128,6 +146,7 @@ function checked({ definitions }: Internals, options: ResendOptions): ResendOpti
     throw new InvalidOptionError('since', since, 'a valid Date');
   if (barrierMs !== Infinity) numberOption('barrierMs', barrierMs);
   booleanOption('dryRun', dryRun);
+  booleanOption('withholdAfterDifferent', withholdAfterDifferent);
   return options;
 }
 

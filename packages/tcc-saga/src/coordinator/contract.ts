@@ -163,6 +163,8 @@ export interface ListFilter {
   readonly text?: string;
   /** Only those that have all of these labels. It uses an index. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** Only those that wait for a limit, which `queues()` counts as `blocked`. It reads all unfinished rows that fit otherwise. */
+  readonly waitsFor?: 'limit';
   /** @defaultValue 100 */
   readonly limit?: number;
 }

@@ -2,7 +2,8 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { checkDefinitions, createCoordinator, saga } from '@quorate/tcc-saga';
+import { deferred } from '@quorate/runtime';
+import { checkDefinitions, createCoordinator, defineTask, saga, taskClient } from '@quorate/tcc-saga';
 import { main } from '@quorate/tcc-saga/cli';
 import { freshDatabase } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
@@ -142,3 +143,35 @@ it('replays function sagas against the next deploy, from the database or from an
   await expect(run('check', ...next)).rejects.toThrow(verdict);
   await expect(cli('check', '--histories', histories, ...next)).rejects.toThrow(verdict);
 });
+
+it.each(['postgres', 'mysql'] as const)(
+  'cancels the tasks that a worker has taken, and no others, on %s',
+  async (kind) => {
+    const fresh = await freshDatabase(kind);
+    const { database, close } = await openDatabase(fresh.url);
+    onTestFinished(() => close().then(() => fresh.drop()));
+    await cli('migrate', '--database', fresh.url);
+    const run = (...args: string[]) => cli('task', ...args, '--name', 'mail', '--database', fresh.url);
+    const [started, released] = [deferred(), deferred()];
+    const send = () => (started.resolve(), released.promise.then(() => Promise.reject(new Error('no'))));
+    const mail = defineTask('mail', send);
+    await using coordinator = createCoordinator({
+      db: database,
+      definitions: [mail],
+      onError: () => undefined,
+    });
+    const tasks = taskClient(coordinator, mail);
+    // More than a page of older tasks.
+    await tasks.beginMany(Array.from({ length: 1_100 }, () => ({ input: undefined, delayMs: 3_600_000 })));
+    await tasks.begin({ id: 'taken', input: undefined });
+    await coordinator.start();
+    await started.promise;
+
+    await expect(run('cancel')).rejects.toThrow('--taken');
+    await expect(run('cancel', '--taken', '--id', 'taken')).rejects.toThrow('--taken');
+    expect(await run('cancel', '--taken')).toBe('taken: told');
+    released.resolve();
+    await expect(tasks.result('taken')).rejects.toMatchObject({ code: 'TASK_CANCELLED' });
+    expect(await tasks.count({ status: 'waiting' })).toBe(1_100);
+  },
+);

@@ -204,6 +204,41 @@ export function testResending(database: () => unknown): void {
     expect(stock.effects()).toEqual(['try moved', 'confirm moved']);
   });
 
+  it('withholds the calls after another result if it is asked to, and still sends the undos', async () => {
+    const stock = await newStock();
+    const branches = { reserve: stock.client.branch(({ input }) => input as string) };
+    const tcc = defineTcc({ name: newId(), deadlineMs: 600_000, branches });
+    const order = defineSaga(newId(), async (s, item: string) => {
+      const number = await s.step('reserve', stock.client.step(item));
+      await s.step('reserve', stock.client.step(`ship ${number}`));
+      if (item === 'declined') await s.step('pay', decline);
+    });
+    const { run, resend } = await coordinate([tcc, order]);
+    const restore = stock.backup();
+    const ids = [await run(tcc, 'moved'), await run(order, 'declined'), await run(order, 'same')];
+
+    restore();
+    stock.answer = (item) => (item.endsWith('same') ? item : 'elsewhere');
+    const calls = await resend({ withholdAfterDifferent: true });
+    expect(ids.map((one) => brief(calls.filter(({ id }) => id === one)))).toEqual([
+      ['try different', 'confirm withheld'],
+      ['run different', 'run withheld', 'compensate done', 'compensate done'],
+      ['run done', 'run done'],
+    ]);
+    // A repetition still withholds the confirm.
+    await resend({ withholdAfterDifferent: true });
+    expect(stock.effects()).toEqual([
+      'try moved',
+      'run declined',
+      'compensate declined',
+      'run same',
+      'run ship same',
+    ]);
+    await expect(resend({ withholdAfterDifferent: 'yes' })).rejects.toMatchObject({
+      option: 'withholdAfterDifferent',
+    });
+  });
+
   it('withholds a call that the barrier may have pruned, or whose input or version is gone', async () => {
     const stock = await newStock();
     const name = newId();

@@ -124,6 +124,21 @@ export function testTaskClient<Tx>({ open, transaction }: TaskSite<Tx>): void {
     expect(isStarted).toEqual([true, false, true]);
   });
 
+  it("lists the work that waits for a limit among a coordinator's, and none that is delayed or fails", async () => {
+    const rateLimit = { limit: 1, perMs: HOUR_MS, key: ({ input }) => input.slice(0, 5) };
+    const { worker, web, tasks } = queue('blocked', { rateLimit });
+    await tasks.begin({ input: 'later', delayMs: HOUR_MS });
+    for (const input of ['flaky', 'first']) await tasks.begin({ input });
+    await worker.drain();
+    for (const input of ['first 2', 'first 3']) await tasks.begin({ input });
+    await worker.drain();
+    const blocked = async (more = {}) =>
+      (await web.list({ definition: 'blocked', waitsFor: 'limit', ...more })).map(({ input }) => input);
+    expect((await blocked()).sort()).toEqual(['first 2', 'first 3']);
+    expect(await blocked({ limit: 1 })).toEqual([expect.stringMatching(/^first/)]);
+    await expect(blocked({ waitsFor: 'time' })).rejects.toMatchObject({ option: 'waitsFor' });
+  });
+
   it('deletes only the ended tasks of one queue that fit', async () => {
     const [{ worker, tasks, inputs }, other] = [queue('deleted'), queue('kept')];
     await other.tasks.begin({ id: 'kept', input: 'bad' });

@@ -11,6 +11,7 @@ import type { BeginResult, MessageOptions } from '../../coordinator/contract.js'
 import type { Task, TaskDeclaration } from '../core/define.js';
 import { taskStatusOf } from '../../operations/task-status.js';
 import type { StoredMessage } from '../../stores/mail.js';
+import { withoutValues } from '../../stores/omissions.js';
 import { pageCount, pagedRecord, withSteps } from '../../stores/pages.js';
 import { isTask } from '../../stores/queues.js';
 import { NO_LIMIT, type StoredInstance, type Transaction } from '../../stores/store.js';
@@ -25,7 +26,14 @@ import type {
 } from '../client-contract.js';
 import { announceDue, beginTask, beginTasks, type InTransaction, transactionOf } from './task-begins.js';
 import { checkName, checkTask, taskNotFound } from '../task-errors.js';
-import { countTasks, deleteEnded, deleteLocked, listTasks, queryOfEnded } from '../task-lists.js';
+import {
+  countTasks,
+  deleteEnded,
+  deleteLocked,
+  listTasks,
+  queryOfEnded,
+  writePosition,
+} from '../task-lists.js';
 import { isHookRow, isOwnTask, parentOf, refuseChild, rowOfHook, rowOfRetry } from '../task-rows.js';
 import { cancelled, type TaskRecord } from '../core/task-state.js';
 import { lockTasks, queuesOf, within, withInput, writeTasks } from '../task-store.js';
@@ -106,6 +114,20 @@ export class TaskQueues {
       if (after !== undefined && callers === undefined) await slice.pause();
     }
     return count;
+  }
+
+  /** The ids of the tasks that `clear` leaves because a worker has taken them, even if that worker has died. */
+  async taken(name: string): Promise<string[]> {
+    const ids: string[] = [];
+    let after: string | undefined;
+    do {
+      const filter = withoutValues({ status: ['waiting', 'running'], after, limit: BATCH_ROWS });
+      const page = await this.page(name, filter);
+      for (const task of page) if (task.owner !== undefined && isOwnTask(task)) ids.push(task.id);
+      const last = page[BATCH_ROWS - 1];
+      after = last && writePosition(last.position);
+    } while (after !== undefined);
+    return ids;
   }
 
   /** Without a `name`, it retries any row that is known to be a task. */
