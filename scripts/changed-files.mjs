@@ -4,6 +4,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { drillsOf } from './changed-drills.mjs';
 import { namesIn } from './named-files.mjs';
 
 const SCANNED = /\.(?:[cm]?[jt]sx?|md)$/;
@@ -17,7 +18,7 @@ const ONLY_ENDING = /^[*/]+\.\w+$/;
 /** Vitest's hook: returns the files that git reports as changed, and the tests that they can break. */
 export function findChangedFiles({ root, changedSince }) {
   const changed = changedInGit(root, changedSince);
-  return [...changed, ...testSelector(root)(changed)];
+  return [...changed, ...testSelector(root)(changed), ...drillsOf(root, changed)];
 }
 
 /** The files that are new or changed in the working tree, or in the commits since this branch left `changedSince`. */

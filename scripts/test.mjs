@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { drillNotice, drillsOf } from './changed-drills.mjs';
 import { hasSqlite } from './has-sqlite.mjs';
 
 const root = join(import.meta.dirname, '..');
@@ -27,6 +28,8 @@ process.env.NODE_OPTIONS = `--max-semi-space-size=64 ${process.env.NODE_OPTIONS 
 if (process.env.TEST_TIER === 'quick' && !Object.keys(process.env).some((name) => OWN_SERVER.test(name)))
   delete process.env.NODE_EXTRA_CA_CERTS;
 process.argv.push('run', ...withoutChanged(rest));
+if (process.env.TEST_CHANGED_SINCE !== undefined && process.env.TEST_TIER !== 'night')
+  await nameDrillsAtExit();
 await import(pathToFileURL(join(root, 'node_modules/vitest/vitest.mjs')).href);
 
 /** Leaves `--changed [commit]` to test/test-files.ts. Vitest would compile every test file to follow its imports. */
@@ -37,6 +40,13 @@ function withoutChanged(args) {
   const hasCommit = words[at + 1]?.startsWith('-') === false;
   process.env.TEST_CHANGED_SINCE = hasCommit ? words[at + 1] : 'HEAD';
   return [...words.toSpliced(at, hasCommit ? 2 : 1), '--passWithNoTests'];
+}
+
+/** The notice comes last, where it is seen. */
+async function nameDrillsAtExit() {
+  const { changedInGit } = await import('./changed-files.mjs');
+  const notice = drillNotice(drillsOf(root, changedInGit(root, process.env.TEST_CHANGED_SINCE)));
+  if (notice !== '') process.once('exit', () => console.log(`\n${notice}`));
 }
 
 /** `undefined` in a copy without git, which lists the files. */

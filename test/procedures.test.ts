@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { expect, it } from 'vitest';
 import { pages } from '../docs/.vitepress/pages.mjs';
+import { drillNotice, drillsOf } from '../scripts/changed-drills.mjs';
 import { ELSEWHERE } from './procedures/elsewhere.js';
 import { root, sectionsOf } from './procedures/harness/sections.js';
 
@@ -40,6 +41,16 @@ it('each drill names a procedure, and stays out of the quick tier', () => {
 it('the drills outside the folder exist', () => {
   const exists = (file: string, name: string) => existsSync(join(root, file)) && read(file).includes(name);
   expect(ELSEWHERE.filter(({ file, name }) => !exists(file, name))).toEqual([]);
+});
+
+it('--changed names the drills of a changed page, with their command', () => {
+  const changed = ['docs/tcc-saga/task-queues.md', 'docs/upgrading.md', 'docs/deleted.md', 'package.json'];
+  expect(drillNotice(drillsOf(root, changed)).split('\n').slice(1)).toEqual([
+    '  TEST_TIER=night npm test -- test/procedures/empty-a-queue.test.ts',
+    expect.stringContaining('test/chaos/run.ts'),
+  ]);
+  expect(drillNotice(drillsOf(root, ['docs/internals/testing.md']))).toBe('');
+  expect(drillsOf(root, pages)).toEqual(expect.arrayContaining(drills));
 });
 
 it('the index lists all procedures, and nothing else', () => {

@@ -141,6 +141,11 @@ it('a release runs every nightly job but the soaks and those with seeds', ({ exp
   }
 });
 
+it('the night runs the drills', ({ expect }) => {
+  const commands = nightlyJobs(120).flatMap((job) => ('command' in job ? job.command : []));
+  expect(commands).toContainEqual(expect.stringMatching(/^TEST_TIER=night .* test\/procedures\/$/));
+});
+
 it('the nightly jobs name scripts and files that exist', ({ expect }) => {
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const jobs = [...nightlyJobs(120), ...RELEASE_JOBS];

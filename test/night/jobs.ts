@@ -34,6 +34,8 @@ const ON_SERVERS = {
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
   'mysql-outages':
     'TEST_TIER=night npm test -- packages/table-sync/test/integration/mysql-source-outages.test.ts',
+  procedures: 'TEST_TIER=night npm test -- --maxWorkers=2 test/procedures/',
+  'procedures/deployments': 'npm run chaos -- --faults upgrade,deployment --minutes 0.3 --seed 1',
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 };
 
@@ -43,8 +45,6 @@ const ONLY_FOR_A_RELEASE = {
   'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release 1.2.0',
   'behaviour-1.3.0': 'npm run check:behaviour -- --workers 2 --release 1.3.0',
   'behaviour-1.4.0': 'npm run check:behaviour -- --workers 2 --release 1.4.0',
-  procedures: 'TEST_TIER=night npm test -- --maxWorkers=2 test/procedures/',
-  'procedures/deployments': 'npm run chaos -- --faults upgrade,deployment --minutes 0.3 --seed 1',
   'installs/readme': 'npm run test:installs -- readme',
   'installs/versions': 'npm run test:installs -- versions',
   'installs/orms': 'npm run test:installs -- orms',
