@@ -20,7 +20,7 @@ it.each(['redis', 'mqtt'] as const)(
     const requests = traffic((n) => orders.publish(eventOf(n)));
     async function deploy(subscribes: object): Promise<void> {
       for (const at of [0, 1]) {
-        await fleet[at].stop();
+        await (subscribes === older && at === 0 ? fleet[at].die() : fleet[at].stop());
         fleet[at] = await site.stock({ subscribes });
         await requests.more();
       }
@@ -29,12 +29,13 @@ it.each(['redis', 'mqtt'] as const)(
     await deploy(newer);
     const changes = traffic((n) => orders.publish(eventOf(n, 'cart.changed')), { everyMs: 50 });
     await changes.more();
-    // Mishap: the subscriber is rolled back while the topic is published.
+    // Mishap: the subscriber is rolled back while the topic is published, and one replica dies.
     await deploy(older);
     await deploy(newer);
 
     await Promise.all([requests.stop(), changes.stop()]);
     await site.ledger.expectClean(requests.accepted);
+    await site.expectTomorrow();
     await carts.expectClean(changes.accepted);
     const status = await page.run('outbox status', { env: { DATABASE_URL: site.stockUrl } });
     expect(status).toMatch(/^unhandledTopics: $/m);

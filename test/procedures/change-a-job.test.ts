@@ -24,8 +24,8 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
       const goal = runs.length + count;
       await until(`${count} more ticks`, () => runs.length >= goal);
     },
-    replace: async (at: number, name: string, everyMs: number): Promise<void> => {
-      await fleet[at].stop();
+    replace: async (at: number, name: string, everyMs: number, end = 'stop'): Promise<void> => {
+      await fleet[at][end]();
       fleet[at] = await start(name, everyMs);
     },
   };
@@ -57,7 +57,7 @@ it('no tick runs under both names of a job', async () => {
   async function deploy(name: string): Promise<void> {
     await replace(0, name, 1_000);
     await ticks();
-    await replace(1, name, 1_000);
+    await replace(1, name, 1_000, name === 'billing' ? 'die' : 'stop');
     await ticks();
   }
   await ticks();

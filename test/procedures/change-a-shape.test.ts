@@ -33,7 +33,7 @@ async function services() {
     requests,
     env: { DATABASE_URL: site.stockUrl },
     deploySubscriber: async (at: number): Promise<void> => {
-      await fleet[at].stop();
+      await (at === 0 ? fleet[at].die() : fleet[at].stop());
       fleet[at] = await subscriber(both);
       await requests.more();
     },
@@ -47,13 +47,14 @@ async function services() {
 }
 
 it('a field is renamed, the subscribers first', async () => {
-  const { requests, ledger, env, deploySubscriber, deployPublisher } = await services();
+  const { requests, ledger, env, deploySubscriber, deployPublisher, expectTomorrow } = await services();
   for (const at of [0, 1]) await deploySubscriber(at);
   // Mishap: the publisher is rolled back once.
   for (const shape of [inCents, inEuros, inCents]) await deployPublisher(shape);
 
   await requests.stop();
   await ledger.expectClean(requests.accepted);
+  await expectTomorrow();
   expect(await planned.run('outbox status', { env })).toMatch(/^dead: 0$/m);
 });
 

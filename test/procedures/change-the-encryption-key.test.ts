@@ -8,10 +8,10 @@ import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/config-and-naming/configuration.md#change-the-encryption-key');
 const [OLD, NEW] = [Buffer.alloc(32, 'old'), Buffer.alloc(32, 'new')];
-const password = 'the password of the shop';
+const [password, newPassword] = ['the password of the shop', 'its successor'];
 const schemas = { password: z.string().default(''), token: z.number().default(0) };
 
-/** Two instances under traffic. The secret `password` never changes, and the secret `token` changes during deployments. */
+/** Two instances under traffic. The secret `password` changes at most once, and the secret `token` changes during deployments. */
 async function shop() {
   const url = await database();
   await createTables(url);
@@ -20,7 +20,9 @@ async function shop() {
   const first = await start([OLD]);
   await first.config.publish({ password });
   const fleet = [first, await start([OLD])];
-  const requests = traffic((n) => expect(fleet[n % 2].config.get('password')).toBe(password));
+  const requests = traffic((n) =>
+    expect([password, newPassword]).toContain(fleet[n % 2].config.get('password')),
+  );
   let token = 0;
 
   async function deploy(at, keys) {
@@ -47,16 +49,25 @@ it('every instance reads every secret while the key changes', async () => {
       expect(fleet.flatMap(({ errors }) => errors)).toEqual([]);
     }
   }
-  const publishAgain = () =>
-    page.program('publish', { scope: { config: fleet[0].config, secretValues: { password } } });
+  const publishAgain = () => page.program('publish', { scope: { config: fleet[0].config } });
 
   await deployAll([OLD, NEW]);
   await deployAll([NEW, OLD]);
   const { version: before } = fleet[0].config.status;
   // The check of the last step notices a secret that was not published again.
   await expect(start([NEW])).rejects.toThrow(/password is encrypted with a key/);
+  // Somebody else changes the secret after the operator's program has read it.
+  const [{ config: own }, { config: other }] = fleet;
+  const overtaken = {
+    get: (key) => own.get(key),
+    status: own.status,
+    publish: (...args) => other.publish({ password: newPassword }).then(() => own.publish(...args)),
+  };
+  await expect(page.program('publish', { scope: { config: overtaken } })).rejects.toThrow('CONFIG_CONFLICT');
+  await until('the new password', () => own.get('password') === newPassword);
   await publishAgain();
   await deployAll([NEW]);
+  expect(fleet.map(({ config }) => config.get('password'))).toEqual([newPassword, newPassword]);
 
   // Mishap: a rollback to a version that needs the old key. The warning says what to do.
   await fleet[0].config.rollback(before);

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { DELETIONS } from '../chaos/services/changes/deletions.js';
 import { audit } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
-import { eventOf, KEEPING, shop } from './harness/shop.js';
+import { eventOf, isDelayed, KEEPING, shop } from './harness/shop.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/brokers/changes.md#when-something-is-deleted-on-the-broker');
@@ -24,7 +24,7 @@ it.each([
   await requests.more();
 
   // Events wait on the broker while the service restarts, so the deletion is sure to lose some.
-  await older.stop();
+  await older.die();
   await requests.more(5);
   const doomed = requests.accepted.at(-1);
   const kept = 'select 1 from outbox_published where payload = $1';
@@ -47,4 +47,5 @@ it.each([
 
   await requests.stop();
   await expect.poll(verdict).toMatchObject({ lost: [], doubled: [] });
+  expect((await site.ledger.effects()).filter(isDelayed)).toEqual([]);
 });

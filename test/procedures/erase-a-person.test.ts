@@ -44,14 +44,15 @@ it("one person's content goes, and the work of the others goes on", async () => 
       await events.record(tx, { key: message.key, n: message.payload.n });
       return message.payload.address;
     });
-  const { q, publish } = await replica(url, {
+  const options = {
     schema: 'quorate',
     tasks: [welcome],
     sagas: [order, greet],
     events: { news },
     relay: { keepPublishedMs: 86_400_000 },
     schedules: true,
-  });
+  };
+  const [{ q, publish }, doomed] = [await replica(url, options), await replica(url, options)];
   let isErasing = false;
   const ofOthers: number[] = [];
   const requests = traffic(
@@ -73,6 +74,7 @@ it("one person's content goes, and the work of the others goes on", async () => 
   expect((await tablesWith(url, 'user42@')).length).toBeGreaterThan(3);
 
   isErasing = true;
+  await doomed.die();
   await requests.more(2);
   const erase = () => q.erase({ key: 'user-42', labels: { user: '42' } });
   // Mishap: two erasures run at once.

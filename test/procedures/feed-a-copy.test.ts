@@ -59,11 +59,14 @@ it('events feed a copy without a gap, and it is repaired after a restore of the 
   const dump = await backup(source);
   await requests.resume();
   for (let cents = 1; cents <= 5; cents++) await change(-100, cents);
+  await change(-200, 1);
   await expectEqual();
-  await owner.stop();
+  await owner.die();
   await dump.restore();
   owner = await startOwner();
   await change(-100, 99);
+  // A lost key is issued again, so two different rows have the same key and version.
+  await change(-200, 2);
   await requests.resume();
   await requests.more(5);
   expect((await reconcile({ from: original, to: copy, dryRun: true })).conflicts).toContain('-100');

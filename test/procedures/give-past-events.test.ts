@@ -65,4 +65,5 @@ it('a new service gets its past in order, although Redis gives it the last event
 
   await requests.stop();
   await site.ledger.expectClean(requests.accepted);
+  await site.expectTomorrow();
 });

@@ -5,6 +5,7 @@ import { quorateCommand } from './harness/command.js';
 import { between, follow, logicalServer } from './harness/copies.js';
 import { audit, CLEAN, ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
+import { purchasesIn } from './harness/purchases.js';
 import { copyDefinitions, replica, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
 
@@ -22,10 +23,12 @@ it.each([undefined, 'quorate'])('a service with the schema %s moves while work w
   const task = defineTask('mail', () => undefined, {
     onCompleted: (tx, { input: n }) => tasks.record(tx, { key: String(n), n }),
   });
+  const purchases = await purchasesIn(source);
+  const definitions = { tasks: [task, purchases.task], sagas: [purchases.saga] };
   async function start(url: string) {
     const price = (message) =>
       one.q.inbox('shop').transaction(one.q.db, message, (tx) => events.record(tx, message.payload));
-    const one = await replica(url, { schema, start: false, tasks: [task], events: { price } });
+    const one = await replica(url, { schema, start: false, ...definitions, events: { price } });
     await one.q.start();
     return one;
   }
@@ -36,14 +39,15 @@ it.each([undefined, 'quorate'])('a service with the schema %s moves while work w
       const key = `key-${n % 3}`;
       await shop.publish({ topic: 'price', key, payload: { key, n } });
       await shop.q.task(task).begin({ input: n, delayMs: 1_000 });
+      await purchases.request(shop.q, n);
       await shop.q.locks.using('shelf', (_, { fence }) => fences.push(fence));
     },
     { everyMs: 150 },
   );
-  async function stopAndCatchUp(): Promise<void> {
+  async function stopAndCatchUp(end: 'stop' | 'die'): Promise<void> {
     await requests.more(8);
     await requests.pause();
-    await shop.stop();
+    await shop[end]();
     const [{ pg_logical_emit_message: lsn }] = await sql(source, page.sql('pg_logical_emit_message'));
     const done = page.sql('confirmed_flush_lsn', { NOTED_LSN: lsn });
     await until('the last changes', async () => (await sql(source, done))[0].done);
@@ -55,11 +59,11 @@ it.each([undefined, 'quorate'])('a service with the schema %s moves while work w
   await sql(source, page.sql('create publication'));
   const running = follow(page.command('until stopped', replace));
   await running.following();
-  await stopAndCatchUp();
+  await stopAndCatchUp('stop');
   // Mishap: the move is called off, and tried again.
   shop = await start(source);
   await requests.resume();
-  await stopAndCatchUp();
+  await stopAndCatchUp('die');
   await running.stop();
   await expect.poll(async () => (await page.attempt('--end', { replace })).code).toBe(0);
   await carryOver(source, copy, page.sql('setval'));
@@ -74,6 +78,7 @@ it.each([undefined, 'quorate'])('a service with the schema %s moves while work w
       audit(requests.accepted, await sql(copy, `select key, n from ${name} order by at`));
     await expect.poll(verdict, { interval: 100, timeout: 120_000 }).toEqual(CLEAN);
   }
+  await purchases.expectClean(shop.q, copy);
   expect(fences.filter((fence, at) => fence <= (fences[at - 1] ?? 0))).toEqual([]);
   expect([requests.failed, shop.errors]).toEqual([[], []]);
 });

@@ -4,6 +4,7 @@ import { migrate } from 'quorate/sql';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
+import { purchasesIn } from './harness/purchases.js';
 import { allEnded, balancer, contractOf, participant, recordIn, SECRET } from './harness/participant.js';
 import { database, replica, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
@@ -24,7 +25,7 @@ async function contentOf(url: string, schema: string) {
   const objects = await sql(
     url,
     `select relname as name, relkind as kind from pg_class
-    where relnamespace = $1::regnamespace and relkind in ('r', 'S') and relname !~ '^(ledger_|shelf$|quorate_migration$)'`,
+    where relnamespace = $1::regnamespace and relkind in ('r', 'S') and relname !~ '^(ledger_|purchase_|shelf$|quorate_migration$)'`,
     [schema],
   );
   const parts = objects.map(({ name, kind }) => {
@@ -42,6 +43,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
   ];
   const [hooks, events] = [await ledgerIn(url, 'ledger_hooks'), await ledgerIn(url, 'ledger_events')];
   const tasks = await ledgerIn(url, 'ledger_tasks');
+  const purchases = await purchasesIn(url);
   const fences: number[] = [];
   let ticks = 0;
   const task = defineTask('count', () => undefined, {
@@ -59,7 +61,14 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
         ticks++;
       },
     };
-    const options = { schema, start: false, schedules: true, tasks: [task], events: handlers };
+    const options = {
+      schema,
+      start: false,
+      schedules: true,
+      tasks: [task, purchases.task],
+      sagas: [purchases.saga],
+      events: handlers,
+    };
     stock = await participant(url, 'stock', work, options);
     await migrate(stock.q.db, own);
     await stock.q.start();
@@ -86,6 +95,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
           .transaction(q.db, `hook-${hook}`, (tx) => hooks.record(tx, { key: 'all', n: hook }));
       await publish({ topic: 'counted', key: 'all', payload: { key: 'all', n }, delayMs: 1_000 });
       await q.task(task).begin({ input: n, delayMs: 1_000, labels: { user: 'ann' } });
+      await purchases.request(q, n);
       await q.locks.using('shelf', (_: unknown, { fence }) => fences.push(fence));
     },
     { everyMs: 200 },
@@ -93,7 +103,8 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
   async function restart(schema: string | undefined, meanwhile: () => Promise<void>) {
     await requests.pause();
     await address.empty();
-    await stock.stop();
+    // CI does not wait for the leases of a dead process.
+    await (schema !== undefined && process.env['TEST_TIER'] === 'night' ? stock.die() : stock.stop());
     await meanwhile();
     await start(schema);
     await requests.resume();
@@ -122,6 +133,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
   await allEnded(orders);
   for (const ledger of [reserved, released]) await ledger.expectClean(sagas.accepted);
   for (const ledger of [hooks, events, tasks]) await ledger.expectClean(requests.accepted);
+  await purchases.expectClean(stock.q);
   expect(fences.filter((fence, at) => fence <= (fences[at - 1] ?? 0))).toEqual([]);
   expect([requests.failed, sagas.failed]).toEqual([[], []]);
 });

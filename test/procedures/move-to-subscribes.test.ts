@@ -7,7 +7,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { quorateCommand } from './harness/command.js';
 import { audit } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
-import { poolOf } from './harness/servers.js';
+import { poolOf, sql } from './harness/servers.js';
 import { eventOf, RELAYS_FOLLOW_MS, type Shop, shop } from './harness/shop.js';
 import { traffic, until } from './harness/traffic.js';
 
@@ -34,13 +34,13 @@ async function oldStock({ site, stockUrl, record }: Shop) {
   return { stop: () => subscription.close() };
 }
 
-async function oldOrders({ site, ordersUrl }: Shop) {
+async function oldOrders({ site, ordersUrl, withTomorrow }: Shop) {
   const [db, outbox, { broker }] = [await databaseAt(ordersUrl), createOutbox(), await site.open()];
   const relay = createRelay({ db, publish: broker.publish });
   onTestFinished(() => relay.close());
   await relay.start();
   return {
-    publish: (event) => db.transaction((tx) => outbox.publish(tx, event)),
+    publish: withTomorrow((event) => db.transaction((tx) => outbox.publish(tx, event))),
     stop: () => relay.close(),
   };
 }
@@ -92,13 +92,24 @@ it.each(['postgres', 'redis'] as const)(
     await stock.stop();
     stock = await oldStock(site);
     await sending('resume');
-    await moveOrders(() => oldOrders(site));
+    await moveOrders(async () => {
+      expect(
+        await sql(site.ordersUrl, `select from outbox_scheduled where topic like '%@broker'`),
+      ).not.toEqual([]);
+      await sql(site.ordersUrl, page.sql('outbox_scheduled'));
+      return oldOrders(site);
+    });
+    await requests.pause();
+    await site.expectTomorrow();
+    await requests.resume();
+    await requests.more();
 
     await moveOrders(() => site.orders());
     await moveStock();
 
     await requests.stop();
     await site.ledger.expectClean(requests.accepted);
+    await site.expectTomorrow();
     expect(requests.failed).toEqual([]);
   },
 );

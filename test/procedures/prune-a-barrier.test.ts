@@ -21,7 +21,8 @@ it('old rows go, and every compensation still finds its step', async () => {
     await (n === 0 ? s.waitFor('go') : s.sleep('the customer pays', 500));
     throw new BranchRefused('the card is declined');
   });
-  const orders = await replica(ordersUrl, { service: 'orders', sagas: [order] });
+  const startOrders = () => replica(ordersUrl, { service: 'orders', sagas: [order] });
+  const [orders, doomed] = [await startOrders(), await startOrders()];
   const requests = traffic((n) => orders.q.coordinator.begin(order, { id: `order-${n}`, input: n }), {
     everyMs: 60,
   });
@@ -37,13 +38,13 @@ it('old rows go, and every compensation still finds its step', async () => {
 
   const check = () => page.run('saga list', { env: { DATABASE_URL: ordersUrl } });
   expect((await check()).match(/order-\d+/g)).toEqual(['order-0']);
-  await orders.q.coordinator.signal('order-0', 'go');
+  await orders.q.coordinator.cancel('order-0');
   await until('its end', async () => !(await check()).includes('order-'));
 
   const stock = await start({ retention: { barrierMs: 90 * 86_400_000 } });
   address.route(stock);
-  // Mishap: two processes prune at once.
-  await Promise.all([stock.q.prune(), stock.q.prune()]);
+  // Mishap: two processes prune at once, and a caller dies.
+  await Promise.all([stock.q.prune(), stock.q.prune(), doomed.die()]);
   const left = await sql(stockUrl, 'select gid, op from quorate.tx_barrier where gid = any($1)', [oldIds]);
   expect(left).toEqual([{ gid: 'order-0', op: 'compensate' }]);
   await requests.more();

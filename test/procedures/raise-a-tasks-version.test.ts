@@ -5,7 +5,7 @@ import { moduleWith } from './harness/definitions.js';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
 import { database, replica } from './harness/servers.js';
-import { traffic, until } from './harness/traffic.js';
+import { TOMORROW_MS, traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/quorate/web-and-workers.md#raise-a-tasks-version');
 
@@ -45,7 +45,7 @@ it('each task runs once, in order, and understands its input', async () => {
   );
   async function deploy(...tasks: object[]): Promise<void> {
     for (const at of [0, 1]) {
-      await workers[at].stop();
+      await (at === 0 && tasks.length === 2 ? workers[at].die() : workers[at].stop());
       workers[at] = await start(...tasks);
       await requests.more(5);
     }
@@ -77,7 +77,13 @@ it('each task runs once, in order, and understands its input', async () => {
   await q.schedules.resume('plan');
   await untilTick('1 old');
 
+  const input = { key: 'account-for-tomorrow', n: -1, euros: 5 };
+  const { id: delayed } = await q.task(euros).begin({ input, delayMs: TOMORROW_MS });
   await raise();
+  // A task for tomorrow keeps the old version in use, until it is cancelled.
+  const use = { replace: { 'dist/tasks.js': await moduleWith(v2) }, env: { DATABASE_URL: url } };
+  expect((await page.attempt('saga check', use)).text).toContain(delayed);
+  await q.task(euros).cancel(delayed);
   await untilUnused(v2);
   await deploy(v2);
 

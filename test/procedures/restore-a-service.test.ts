@@ -3,16 +3,19 @@ import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { afterFirstKept, orderedReplay } from './harness/ordered-replay.js';
 import { procedure } from './harness/page.js';
-import { backup } from './harness/servers.js';
+import { backup, sql } from './harness/servers.js';
 import { eventOf, KEEPING, shop, warnings } from './harness/shop.js';
 import { traffic, until } from './harness/traffic.js';
 
 // Its own steps have no commands.
 procedure('docs/brokers/changes.md#restore-a-service');
 const page = procedure('docs/brokers/changes.md#replay-events-in-order');
+const raising = procedure('docs/guides/operations.md#raise-the-sequences');
 const brokers = ['postgres', 'redis', 'nats', 'rabbitmq'] as const;
 
-it.each(process.env['TEST_TIER'] === 'night' ? brokers : brokers.slice(0, 1))(
+const isNight = process.env['TEST_TIER'] === 'night';
+
+it.each(isNight ? brokers : brokers.slice(0, 1))(
   'on %s, a restored service gets each event once and in order',
   async (broker) => {
     const site = await shop(broker);
@@ -29,8 +32,11 @@ it.each(process.env['TEST_TIER'] === 'night' ? brokers : brokers.slice(0, 1))(
       (await site.ledger.effects()).some(({ n }) => n > Number(lastInBackup) + 20),
     );
 
-    await stock.stop();
+    await (isNight ? stock.die() : stock.stop());
+    const [{ issued }] = await sql(site.stockUrl, 'select max(at) as issued from ledger');
     await dump.restore();
+    const [{ kept }] = await sql(site.stockUrl, 'select max(at) as kept from ledger');
+    await sql(site.stockUrl, raising.sql('setval'));
     await requests.more();
 
     expect(await steps.isKept()).toBe(true);
@@ -55,6 +61,10 @@ it.each(process.env['TEST_TIER'] === 'night' ? brokers : brokers.slice(0, 1))(
 
     await requests.stop();
     await site.ledger.expectClean(requests.accepted);
+    await site.expectTomorrow();
+    expect(
+      await sql(site.stockUrl, 'select at from ledger where at > $1 and at <= $2', [kept, issued]),
+    ).toEqual([]);
     expect([requests.failed, stock.errors]).toEqual([[], []]);
   },
 );

@@ -21,7 +21,7 @@ it.each(['redis', 'rabbitmq'] as const)(
     // Mishap: the command comes while an old replica still subscribes.
     await site.stock();
     expect((await page.attempt('outbox retire', retire)).text).toContain('GROUP_IN_USE');
-    await older.stop();
+    await older.die();
     await requests.more();
 
     expect(await page.run('outbox retire', retire)).toBe('removed: cart.changed');

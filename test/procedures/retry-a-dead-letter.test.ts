@@ -37,12 +37,13 @@ it.each(['default', 'mail'])('the keys of the subscriber %s continue in order', 
   await until('it is dead again', async () => failures === 3 && (await dead()).length === 2);
 
   await stock([SKIPPED]);
-  await faulty.stop();
+  await faulty.die();
   await page.run('outbox retry', await letter(RETRIED));
   await page.run('outbox skip', await letter(SKIPPED));
   await requests.more();
 
   await requests.stop();
   await site.ledger.expectClean(requests.accepted.filter((n) => n !== SKIPPED));
+  await site.expectTomorrow();
   expect(await dead()).toEqual([]);
 });

@@ -29,7 +29,7 @@ it.each(['caller', 'participant'] as const)(
         const order = defineSaga('order', (s, n: number) => s.step('reserve', stock.step(n)));
         const before = orders;
         orders = { ...(await replica(ordersUrl, { service: 'orders', sagas: [order] })), order };
-        if (before !== undefined) await requests.more(2).then(before.stop);
+        if (before !== undefined) await requests.more(2).then(secret.length === 2 ? before.die : before.stop);
       },
     };
     await deploy.participant([OLD]);

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
 import { brokerSite, database, replica } from './harness/servers.js';
-import { traffic, until } from './harness/traffic.js';
+import { TOMORROW_MS, traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/quorate/web-and-workers.md#scale-the-workers');
 
@@ -25,6 +25,13 @@ async function autoscaler(url: string, options: object, ofWorkers: object = {}) 
   return {
     web,
     loop,
+    /** The autoscaler takes the dead worker for gone, and starts another only if the number asks for one. */
+    async killWorker(): Promise<void> {
+      await loop.pause();
+      await worker?.die();
+      worker = undefined;
+      await loop.resume();
+    },
     untilZero: () => until('no worker', () => worker === undefined),
   };
 }
@@ -43,7 +50,10 @@ it.each(['postgres', 'redis'] as const)('each kind of work brings a worker back,
   });
   const subscribes = { placed: (tx, { payload }) => record(tx, payload) };
   const options = { site, service: 'stock', subscribes, tasks: [task], sagas: [saga] };
-  const { web, loop, untilZero } = await autoscaler(url, options);
+  const { web, loop, untilZero, killWorker } = await autoscaler(url, options);
+  // Work for tomorrow must not keep a worker.
+  await web.q.task(task).begin({ input: -1, delayMs: TOMORROW_MS });
+  await web.q.coordinator.begin(saga, { input: -2, delayMs: TOMORROW_MS });
   const orders = await replica(await database(), { site, service: 'orders', publishes: ['placed'] });
 
   const kinds = [
@@ -58,11 +68,13 @@ it.each(['postgres', 'redis'] as const)('each kind of work brings a worker back,
     const requests = traffic((n) => begin(at * 1_000 + n), { everyMs: 200 });
     await requests.more(6);
     await requests.stop();
+    await killWorker();
     expect(requests.failed).toEqual([]);
     accepted.push(...requests.accepted.map((n) => at * 1_000 + n));
     await ledger.expectClean(accepted);
   }
   await untilZero();
+  expect((await ledger.effects()).filter(({ n }) => n < 0)).toEqual([]);
   expect(loop.failed).toEqual([]);
 });
 

@@ -41,7 +41,18 @@ it('an instance that has the new value keeps it until the operator goes back', a
     await requests.more(4);
     return [...fleet.keys()].filter((at) => fleet[at].get('limit') === 20);
   }
-  const run = (part) => page.run(part, { env }).then(sample);
+  /** The version that the operator's last command has printed. */
+  let printed = '';
+  const attempt = (part) => {
+    const example = { widen: '--if-version 8', promote: '--if-version 9' }[part];
+    return page.attempt(part, { env, replace: example ? { [example]: `--if-version ${printed}` } : {} });
+  };
+  async function run(part) {
+    const { code, text } = await attempt(part);
+    expect(code, text).toBe(0);
+    printed = /^version: (\d+)/m.exec(text)[1];
+    return sample();
+  }
 
   expect(await page.run('config get', { env })).toMatch(/limit\W+100/);
   const tenth = await run('--share 0.1');
@@ -59,8 +70,10 @@ it('an instance that has the new value keeps it until the operator goes back', a
   expect(half.length).toBeLessThan(SIZE);
   const { version: widened } = fleet[0].status;
   await admin.publish({ banner: 'Sale!' });
+  expect((await attempt('promote')).text).toContain('CONFIG_CONFLICT');
+  printed = /^version (\d+)/.exec(await page.run('config history', { env }))[1];
   await run('promote');
-  expect((await page.attempt('promote', { env })).text).toContain('CONFIG_NO_TRIAL');
+  expect((await attempt('promote')).text).toContain('CONFIG_NO_TRIAL');
   expect(await page.run('config get', { env })).toMatch(/^limit\W+20$/);
   expect(answers).toEqual(fleet.map(() => [100, 20]));
 
@@ -71,6 +84,12 @@ it('an instance that has the new value keeps it until the operator goes back', a
   await admin.rollback(widened);
   expect([await sample(), fleet[0].get('banner')]).toEqual([half, '']);
   expect(await run('abort')).toEqual([]);
+
+  // Somebody else puts another value on trial, and the operator does not spread it.
+  await run('--share 0.1');
+  await admin.publish({ limit: 5 }, { to: { share: 0.1 } });
+  for (const part of ['widen', 'promote']) expect((await attempt(part)).text).toContain('CONFIG_CONFLICT');
+  expect(await admin.trials()).toMatchObject([{ values: { limit: 5 }, to: { share: 0.1 } }]);
   await requests.stop();
   expect(requests.failed).toEqual([]);
 });

@@ -3,6 +3,7 @@ import { defineTask } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
+import { purchasesIn } from './harness/purchases.js';
 import { copyDefinitions, replica, server, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
 
@@ -32,11 +33,13 @@ it('a service moves to another server and back, with work of all kinds waiting',
     limit: { perKey: 1, key: ({ key }) => key },
     onCompleted: (tx, { input }) => tasks.record(tx, input),
   });
+  const purchases = await purchasesIn(old);
   const errors = [];
   const common = {
     schema: 'quorate',
     start: false,
-    tasks: [task],
+    tasks: [task, purchases.task],
+    sagas: [purchases.saga],
     onError: (e) => errors.push(e.cause),
   };
   async function startWorker(url: string) {
@@ -56,12 +59,13 @@ it('a service moves to another server and back, with work of all kinds waiting',
         { topic: 'reminder', payload, delayMs: 86_400_000 },
       ]);
       await web.q.task(task).begin({ input: payload });
+      await purchases.request(web.q, n);
       await web.q.locks.using('shelf', (_: unknown, { fence }) => fences.push(fence));
     },
     { everyMs: 100 },
   );
   async function change(from: string, to: string, meanwhile?: () => Promise<void>): Promise<void> {
-    await worker.stop();
+    await (from === old ? worker.die() : worker.stop());
     await requests.more(5);
     await requests.pause();
     await web.stop();
@@ -84,6 +88,7 @@ it('a service moves to another server and back, with work of all kinds waiting',
 
   await requests.stop();
   for (const ledger of [events, tasks]) await ledger.expectClean(requests.accepted);
+  await purchases.expectClean(web.q);
   expect(await sql(old, 'select from quorate.outbox_scheduled')).toHaveLength(requests.accepted.length);
   expect(fences.filter((fence, at) => fence <= (fences[at - 1] ?? 0))).toEqual([]);
   expect(errors.filter(({ code }) => code === 'SEQUENCE_BEHIND')).toEqual([]);

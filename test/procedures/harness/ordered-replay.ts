@@ -16,8 +16,13 @@ export function orderedReplay(page: ReturnType<typeof procedure>, shop: Shop, si
   return {
     isKept: async () => rowsOf(await run('--until', { ...orders, ...time })).length > 0,
     pauseTopic: () => run('outbox pause', stock),
-    awaitSent: () =>
-      until('all is sent', async () => rowsOf(await run('orders --topic', orders)).length === 0),
+    async awaitSent(): Promise<void> {
+      for (const state of ['dead', 'blocked', 'waiting'])
+        await until(
+          'all is sent',
+          async () => rowsOf(await run('orders --topic', { ...orders, waiting: state })).length === 0,
+        );
+    },
     clear: () =>
       until('the queue is empty', async () => {
         await run('outbox clear', stock);

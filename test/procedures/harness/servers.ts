@@ -1,6 +1,7 @@
 // Real servers and replicas with default options. Everything ends with the test that asked for it, the newest first.
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { BrokerOptions } from '@quorate/brokers';
@@ -88,10 +89,29 @@ export async function brokerSite(name: BrokerName) {
 export type BrokerSite = Awaited<ReturnType<typeof brokerSite>>;
 
 /** A pool that survives the end of its connections. */
-export function poolOf(url: string): pg.Pool {
-  return new pg.Pool({ connectionString: url })
+export function poolOf(url: string, options: pg.PoolConfig = {}): pg.Pool {
+  return new pg.Pool({ connectionString: url, ...options })
     .on('error', () => undefined)
     .on('connect', (client) => client.on('error', () => undefined));
+}
+
+/** The sockets of one process. After `cut`, none of them carries another byte, and nor does a new one. */
+function sockets() {
+  const open = new Set<Socket>();
+  let isCut = false;
+  const end = (socket: Socket) =>
+    socket.destroy(Object.assign(new Error('the process has died'), { code: 'ECONNRESET' }));
+  return {
+    create(): Socket {
+      const socket = new Socket().on('close', () => open.delete(socket));
+      open.add(socket);
+      return socket.on('connect', () => isCut && end(socket));
+    },
+    cut(): void {
+      isCut = true;
+      for (const socket of open) end(socket);
+    },
+  };
 }
 
 /** One process of a service on PostgreSQL: `quorate(options)` with a pool of its own, and with `site` a broker of its own. */
@@ -101,9 +121,10 @@ export async function replica(
 ) {
   const errors = [];
   const onError = (error: unknown): void => void errors.push(error);
-  const pool = poolOf(url);
+  const network = sockets();
+  const pool = poolOf(url, { stream: network.create });
   const opened = await site?.open({ onError });
-  const started: { q?: { close: () => Promise<void> } } = {};
+  const started: { q?: { close: (options?: object) => Promise<void> } } = {};
   const stop = once(async () => {
     await started.q?.close();
     await opened?.close();
@@ -121,6 +142,12 @@ export async function replica(
     publish: (event: object) => q.db.transaction((tx: unknown) => q.outbox.publish(tx, event)),
     /** An orderly stop, as on SIGTERM. */
     stop,
+    /** A death as its database sees one: the connections break, nothing is handed over, and the leases have to expire. */
+    async die(): Promise<void> {
+      network.cut();
+      await q.close({ drainMs: 0 }).catch(() => undefined);
+      await opened?.close();
+    },
   };
 }
 

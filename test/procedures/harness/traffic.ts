@@ -2,6 +2,12 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { expect, onTestFinished } from 'vitest';
 
+/** The delay of work that must not run during a drill. */
+export const TOMORROW_MS = 86_400_000;
+
+/** The least time between two steps, because a deployment takes time. The few drills that CI runs do without it there. */
+const STEP_MS = process.env['TEST_TIER'] === 'night' ? 2_000 : 0;
+
 /** Waits until `holds` returns something truthy. If it throws, it is asked again. */
 export async function until(what: string, holds: () => unknown): Promise<void> {
   await expect.poll(holds, { message: what, interval: 100, timeout: 120_000 }).toBeTruthy();
@@ -39,9 +45,13 @@ export function traffic(request: (n: number) => unknown, { everyMs = 25 } = {}) 
     /** The numbers of the requests that succeeded. */
     accepted,
     failed,
-    /** Waits until `count` more requests have ended, either way. Drills call this between steps, where an operator would take time. */
+    /**
+     * Waits until `count` more requests have ended, either way, and at night for two seconds at least. Drills call this between steps,
+     * where an operator would take time.
+     */
     async more(count = 20): Promise<void> {
       const goal = accepted.length + failed.length + count;
+      await sleep(systemRuntime, STEP_MS);
       await until(`${count} more requests`, () => accepted.length + failed.length >= goal);
     },
     /** For a page that says that requests must pause. Like `stop`, it waits for the request in flight. */
