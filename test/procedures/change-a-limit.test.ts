@@ -31,7 +31,7 @@ it.each(Object.keys(LIMITS))(
     const start = async (isLimited: boolean) => {
       const options = { onCompleted, ...(isLimited && LIMITS[kind]) };
       const definition = isSaga
-        ? defineSaga('import', async (s, n: number) => void (n === 0 && (await s.waitFor('go'))), options)
+        ? defineSaga('import', async (s, n: number) => n === 0 && (await s.waitFor('go')), options)
         : defineTask('import', (n: number) => n === 0 && released.promise, options);
       return { ...(await replica(url, { sagas: [definition] })), definition };
     };

@@ -54,7 +54,7 @@ it.each(['lives', 'dies'])('none of the backlog starts, and a worker %s meanwhil
   for (let round = 0; round < 2; round++) {
     expect(Object.keys(await json('task cancel')).sort()).toEqual(idsOf(abandoned));
     await requests.more(3);
-    removed += (await json('task clear')).removed;
+    removed += Number((await json('task clear')).removed);
   }
   const waiting = await json('--status waiting', '--limit 100000');
   expect(idsOf(backlog).flatMap((id) => waiting[id] ?? [])).toMatchObject(

@@ -144,7 +144,7 @@ it('cancelled orders stay cancelled, and no new order gets the number of a lost 
     await orders.q.task(reminder).begin({ id: `reminder-${number}`, input: n, runAt });
   }
   const send = ([id, name]: string[]) =>
-    orders.q.coordinator.signal(id, name, null, { dedupeKey: name }).catch((error) => {
+    orders.q.coordinator.signal(id, name, null, { dedupeKey: name }).catch((error: unknown) => {
       if (!['SAGA_NOT_FOUND', 'SIGNAL_TOO_LATE'].includes(error.code)) throw error;
     });
   const signal = (n: number, name: string) =>

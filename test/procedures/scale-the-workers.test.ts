@@ -26,7 +26,7 @@ async function autoscaler(url: string, options: object, ofWorkers: object = {}) 
     web,
     loop,
     /** The autoscaler takes the dead worker for gone, and starts another only if the number asks for one. */
-    async killWorker(): Promise<void> {
+    killWorker: async (): Promise<void> => {
       await loop.pause();
       await worker?.die();
       worker = undefined;

@@ -122,7 +122,7 @@ export async function replica(
   const errors = [];
   const onError = (error: unknown): void => void errors.push(error);
   const network = sockets();
-  const pool = poolOf(url, { stream: network.create });
+  const pool = poolOf(url, { stream: () => network.create() });
   const opened = await site?.open({ onError });
   const started: { q?: { close: (options?: object) => Promise<void> } } = {};
   const stop = once(async () => {

@@ -32,7 +32,7 @@ export async function shop(broker: BrokerName) {
     const all = [events].flat();
     const [{ topic, payload }] = all;
     if (payload.n % 10 !== 0 || topic === 'cart.changed') return publish(events);
-    const [key, n] = [`reminder-${payload.n}`, FIRST_DELAYED + payload.n];
+    const [key, n] = [`reminder-${payload.n}`, FIRST_DELAYED + Number(payload.n)];
     await publish([...all, { topic, key, payload: { ...payload, key, n }, delayMs: TOMORROW_MS }]);
     delayed.push(n);
   };
@@ -50,7 +50,7 @@ export async function shop(broker: BrokerName) {
       },
     },
     /** Makes the delayed events due, and demands that each takes effect once. No request may be running. */
-    async expectTomorrow(): Promise<void> {
+    expectTomorrow: async (): Promise<void> => {
       for (const n of delayed) due.add(n);
       await sql(ordersUrl, 'update outbox_scheduled set deliver_at = now()');
       await ledger.expectClean(delayed);

@@ -55,7 +55,7 @@ export class DeferredRetries {
     this.#drain.keys = keys;
   }
 
-  onJudged(judged: readonly Judged<object>[]): void {
+  onJudged<T extends object>(judged: readonly Judged<T>[]): void {
     const failures = this.#drain?.failures;
     if (failures === undefined) return;
     for (const { fetched, verdict } of judged) {
