@@ -182,7 +182,7 @@ export function readCopy(
   key: readonly string[],
 ): Promise<Table | OutboxError> {
   return copy
-    .transaction(async (tx) => (await Table.read(tx, naming)).asCopyOfLog(key))
+    .transaction(async (tx) => (await Table.read(tx, naming)).keyedBy(key))
     .catch((error: unknown) => {
       if (!(error instanceof OutboxError)) throw error;
       return error;

@@ -132,11 +132,6 @@ export class Table {
       : this;
   }
 
-  /** The table as the copy of a log whose source has `key`. Only in PostgreSQL may a unique key stand in for the primary one. */
-  asCopyOfLog(key: readonly string[]): Table {
-    return this.dialect === 'postgres' ? this.keyedBy(key) : this;
-  }
-
   /** The same table with the columns that are not synchronised, too. */
   withAllColumns(): Table {
     return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);

@@ -69,7 +69,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     try {
       const naming = { ...copyOf(source), only: true };
       if (await isOwnTable(tx, db, naming)) return undefined;
-      const table = (await Table.read(tx, naming)).asCopyOfLog(source.key);
+      const table = (await Table.read(tx, naming)).keyedBy(source.key);
       // A table that waits is not written. Only its foreign keys matter.
       if (source.waiting === true) return table;
       table.checkSource(source);

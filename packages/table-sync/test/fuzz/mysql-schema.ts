@@ -57,7 +57,7 @@ export interface Table {
   readonly database: string;
   readonly isFollowed: boolean;
   readonly key: Column[];
-  /** The sides on which `key` is only the first unique key, which MySQL uses in place of a primary one. A copy in MySQL always has a primary key. */
+  /** The sides on which `key` is only the first unique key, which MySQL uses in place of a primary one. */
   lacksPrimaryKey?: 'source' | 'both';
   readonly unique: Column | undefined;
   /** All but {@link EXTRA}. */
@@ -240,7 +240,7 @@ export function copySchemaSql(tables: readonly Table[], flavour: Flavour, rules:
       ? [`own date not null default '0000-00-00'`]
       : [];
   const create = (table: Table, keys: string[]) =>
-    `create table ${path(table)} (${[...partsOf(table, flavour, rules.hasUniques, table.lacksPrimaryKey !== 'both' || flavour !== 'postgres'), ...own, ...keys].join(', ')})`;
+    `create table ${path(table)} (${[...partsOf(table, flavour, rules.hasUniques, table.lacksPrimaryKey !== 'both'), ...own, ...keys].join(', ')})`;
   if (flavour === 'postgres')
     return [
       ...tables.map((table) => create(table, [])),

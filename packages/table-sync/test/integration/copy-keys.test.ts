@@ -173,26 +173,23 @@ describe.each(MEMBERS)('$name', (one) => {
       unique (note), unique (label(2)), unique (zone, place), unique (account))`;
       const ALL = 'select zone, place, account, n from seat';
 
-      it.each(isLog && one.to === 'mysql' ? ['primary key'] : ['primary key', 'unique'])(
-        'follows the key that the server uses into a %s',
-        async (key) => {
-          const ends = await create(
-            one,
-            SEAT,
-            `create table seat (note int, label varchar(9), zone int not null, place int not null, account int, n int, ${key} (zone, place))`,
-          );
-          const { carry, reports } = copyBy(one, ends, ['seat']);
-          for (const statements of [
-            `insert into seat values (null, 'a', 1, 1, 7, 0), (null, 'b', 1, 2, 8, 0), (null, 'c', 2, 1, 9, 0)`,
-            'update seat set n = 1 where account = 7; update seat set account = 6 where account = 8',
-            'update seat set place = 5 where account = 7; delete from seat where account = 9',
-          ]) {
-            expect(await carry(`set binlog_row_image = minimal; ${statements}`)).toBeUndefined();
-            expect(await lines(ends.copy, ALL)).toEqual(await lines(ends.source, ALL));
-          }
-          if (path === 'changes') expect(reports).toEqual([]);
-        },
-      );
+      it.each(['primary key', 'unique'])('follows the key that the server uses into a %s', async (key) => {
+        const ends = await create(
+          one,
+          SEAT,
+          `create table seat (note int, label varchar(9), zone int not null, place int not null, account int, n int, ${key} (zone, place))`,
+        );
+        const { carry, reports } = copyBy(one, ends, ['seat']);
+        for (const statements of [
+          `insert into seat values (null, 'a', 1, 1, 7, 0), (null, 'b', 1, 2, 8, 0), (null, 'c', 2, 1, 9, 0)`,
+          'update seat set n = 1 where account = 7; update seat set account = 6 where account = 8',
+          'update seat set place = 5 where account = 7; delete from seat where account = 9',
+        ]) {
+          expect(await carry(`set binlog_row_image = minimal; ${statements}`)).toBeUndefined();
+          expect(await lines(ends.copy, ALL)).toEqual(await lines(ends.source, ALL));
+        }
+        if (path === 'changes') expect(reports).toEqual([]);
+      });
 
       if (path === 'load')
         it('--prepare gives the copy that key, and lists a table that has none', async () => {
