@@ -76,9 +76,11 @@ export function hidesCascades({ groups, rowImages }: Plan): boolean {
     );
 }
 
-/** Whether a table has dates of zeros or NUL that the copy cannot hold. */
-export function needsCleaning({ groups }: Plan): boolean {
-  return groups.some(({ tables }) =>
-    tables.some(({ columns }) => columns.some(({ type }) => type.needsCleaning === true)),
+/** Whether the copy cleans dates of zeros and NUL. One in MySQL can also hold them, and does so if a text must keep its NUL. */
+export function needsCleaning({ groups, copy }: Plan): boolean {
+  const types = groups.flatMap(({ tables }) =>
+    tables.flatMap(({ columns }) => columns.map(({ type }) => type)),
   );
+  if (copy === 'mysql' && types.some(({ keepsNul }) => keepsNul === true)) return false;
+  return types.some((type) => type.needsCleaning === true);
 }

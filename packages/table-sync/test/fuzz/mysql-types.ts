@@ -15,6 +15,8 @@ export interface ValueType extends Record<Server, string> {
   readonly isUnreadable?: boolean;
   /** The copy needs `zeroDatesAsNull` and `removeNul`. The text in MySQL is that of the cleaned value. */
   readonly needsCleaning?: boolean;
+  /** The copy must keep NUL. Under `removeNul` it does so only in PostgreSQL, where the column holds bytes. */
+  readonly keepsNul?: boolean;
 }
 
 /** The odd values of a type, and plain ones up to 16. */
@@ -145,6 +147,7 @@ export const BODY_TYPES: readonly ValueType[] = [
     postgres: 'bytea',
     values: filled(['', 'App\\Job\0*\0', 'C:\\101', 'é'], (n) => `w${n}`),
     text: { mysql: 'lower(hex(convert(# using utf8mb4)))', postgres: `encode(#, 'hex')` },
+    keepsNul: true,
   },
   {
     ...words('text', '\0', 'a\0b\0', '\\0'),
