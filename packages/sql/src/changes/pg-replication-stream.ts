@@ -372,7 +372,7 @@ export class ReplicationStream {
     // Three numbers of 64 bits come before the message. The last is the time of sending, by the clock of the commits.
     const message = this.#decoder.decode(chunk, 25);
     const sentAtMs = POSTGRES_EPOCH_MS + (chunk.readInt32BE(17) * 2 ** 32 + chunk.readUInt32BE(21)) / 1000;
-    if (sentAtMs - (this.#commit?.committedAtMs ?? sentAtMs) > BEHIND_MS) this.#shutdown.checkSoon();
+    if (sentAtMs - (this.#commit?.committedAtMs ?? sentAtMs) > BEHIND_MS) this.#shutdown.noteLateChange();
     if (message === undefined) return;
     if (message.kind === 'begin') {
       this.#commit = { commitPosition: message.commitPosition, committedAtMs: message.committedAtMs };
