@@ -5,6 +5,7 @@
  * once that standby has confirmed it. A handler that ran earlier would miss the rows, or announce a commit that a failover then loses.
  *
  * If the server counts this relay as a synchronous standby, the commit waits for the relay, and the gate lets everything pass.
+ * It then waits for no query either, because those commits may hold the last connections.
  */
 import { backoff, type Health, sleep } from '@quorate/runtime';
 import { type Debt, HealthTracker, settleWithin } from '@quorate/runtime/internal';
@@ -29,7 +30,7 @@ export interface GateContext {
   readonly signal: AbortSignal;
   /** Called when further messages may pass. */
   readonly onOpened: () => void;
-  /** Called whenever the server's synchronous standbys are found to include this relay. */
+  /** Called whenever the server's synchronous standbys come to include this relay. */
   readonly onAwaited: (standbyNames: string) => void;
 }
 
@@ -47,6 +48,8 @@ export class CommitGate {
   #passed = 0;
   #isVisible: (xid: number) => boolean = () => false;
   #expiresAt = 0;
+  /** Whether the server's standbys include this relay. Undefined until the first reading of the setting. */
+  #isAwaited: boolean | undefined;
 
   constructor(
     settings: Pick<RelaySettings<object>, 'runtime' | 'failures' | 'timeoutMs'>,
@@ -76,7 +79,8 @@ export class CommitGate {
   add(seq: number): void {
     const xid = this.#context.origin.xid();
     const isFirst = this.#waiting.length === 0;
-    if (isFirst && this.#settings.runtime.monotonic() < this.#expiresAt && this.#isVisible(xid)) {
+    const isFresh = this.#isAwaited === true || this.#settings.runtime.monotonic() < this.#expiresAt;
+    if (isFirst && isFresh && this.#isVisible(xid)) {
       this.#passed = seq;
       return;
     }
@@ -93,7 +97,7 @@ export class CommitGate {
     while (this.#waiting.length > 0 && !signal.aborted) {
       let delayMs = 0;
       try {
-        await this.#takeSnapshot();
+        await (this.#isAwaited === undefined ? this.#takeFirstSnapshot() : this.#takeSnapshot());
         this.#tracker.succeeded();
         failed.reset();
         if (this.#pass(debt)) polls.reset();
@@ -109,15 +113,41 @@ export class CommitGate {
     debt.settled();
   }
 
+  /** If the relay was a standby when it connected, it still counts as one unless the server promptly says otherwise. */
+  async #takeFirstSnapshot(): Promise<void> {
+    const { standbyNames, applicationName } = this.#context.origin;
+    if (!namesStandby(standbyNames, applicationName)) return this.#takeSnapshot();
+    await settleWithin(this.#settings.runtime, POOL_GRACE_MS, this.#takeSnapshot());
+    if (this.#isAwaited === undefined) this.#noteStandbys(standbyNames);
+  }
+
   async #takeSnapshot(): Promise<void> {
-    const { origin, onAwaited } = this.#context;
     const [row] = await this.#query();
-    if (row === undefined) return;
-    const standbyNames = String(row['standbys']);
-    const isAwaited = namesStandby(standbyNames, origin.applicationName);
-    if (isAwaited) onAwaited(standbyNames);
-    this.#isVisible = isAwaited ? () => true : visibilityIn(String(row['snapshot']));
+    if (row === undefined || this.#noteStandbys(String(row['standbys']))) return;
+    this.#isVisible = visibilityIn(String(row['snapshot']));
     this.#expiresAt = this.#settings.runtime.monotonic() + SNAPSHOT_LIFE_MS;
+  }
+
+  /** Opens the gate if the server's standbys include this relay, and returns whether they do. */
+  #noteStandbys(standbyNames: string): boolean {
+    const { origin, onAwaited } = this.#context;
+    const wasAwaited = this.#isAwaited === true;
+    this.#isAwaited = namesStandby(standbyNames, origin.applicationName);
+    if (this.#isAwaited && !wasAwaited) {
+      this.#isVisible = () => true;
+      onAwaited(standbyNames);
+      void this.#watchStandbys();
+    }
+    return this.#isAwaited;
+  }
+
+  /** Reads the setting again for as long as it includes this relay. No message waits for that. */
+  async #watchStandbys(): Promise<void> {
+    const { signal } = this.#context;
+    while (this.#isAwaited === true && !signal.aborted)
+      await sleep(this.#settings.runtime, SNAPSHOT_LIFE_MS, { signal })
+        .then(() => this.#takeSnapshot())
+        .catch(() => undefined);
   }
 
   /** Asks through the pool, and on a connection of its own if the pool is slow or fails. */

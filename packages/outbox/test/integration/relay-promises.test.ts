@@ -153,8 +153,8 @@ async function shopOf(member: Member, server = shared, schema?: string) {
   };
 }
 
-async function ownServer() {
-  const server = await startPostgres({ settings: SETTINGS });
+async function ownServer(settings: Record<string, string> = {}) {
+  const server = await startPostgres({ settings: { ...SETTINGS, ...settings } });
   onTestFinished(() => server.stop());
   return server;
 }
@@ -259,10 +259,10 @@ describe.each(MEMBERS)('the relay of the %s', (member) => {
     const outbox = shop.outboxOf({ numbered: true });
     await shop.start();
     for (const n of numbers(3)) await shop.db.transaction((tx) => outbox.publish(tx, message(n)));
-    const [first, , third] = await shop.arrived.count(3);
-    await inbox.transaction(shop.db, first as Message, () => undefined);
+    const [first, , third] = (await shop.arrived.count(3)) as [Message, Message, Message];
+    await inbox.transaction(shop.db, first, () => undefined);
     expect(gaps).toEqual([]);
-    await inbox.transaction(shop.db, third as Message, () => undefined);
+    await inbox.transaction(shop.db, third, () => undefined);
     expect(gaps).toEqual(['k']);
   });
 
@@ -387,13 +387,17 @@ describe.each(MEMBERS)('the relay of the %s', (member) => {
 });
 
 describe('the wait of the log relay for a commit', () => {
-  /** A database that counts the snapshots, and fails them on request. */
+  /** A database that counts the snapshots, and fails or holds them on request. */
   function watched(db: SqlDatabase) {
-    const seen = { snapshots: 0, fails: false };
-    const query: SqlDatabase['query'] = (text, ...rest) => {
+    const seen = { snapshots: 0, fails: false, hangs: false, standbys: undefined as unknown };
+    const query = async (text: string, ...rest: []) => {
       if (!text.includes('snapshot')) return db.query(text, ...rest);
       seen.snapshots++;
-      return seen.fails ? Promise.reject(new Error('no snapshot')) : db.query(text, ...rest);
+      if (seen.fails) throw new Error('no snapshot');
+      if (seen.hangs) await gate().opened;
+      const result = await db.query(text, ...rest);
+      seen.standbys = result.rows[0]?.['standbys'];
+      return result;
     };
     const [transaction, session] = [db.transaction.bind(db), db.session.bind(db)];
     return { seen, db: { dialect: 'postgres', query, transaction, session } as SqlDatabase };
@@ -453,7 +457,8 @@ describe('the wait of the log relay for a commit', () => {
       await shop.setStandbys('');
       const warnings: unknown[] = [];
       const logger = { error: ({ cause }: Error) => warnings.push(errorCode(cause)) };
-      const relay = await shop.start({ applicationName: 'relay', logger });
+      const { db, seen } = watched(shop.db);
+      const relay = await shop.start({ db, applicationName: 'relay', logger });
       await shop.order('before');
       await shop.arrived.count(1);
       await shop.setStandbys(names);
@@ -462,8 +467,7 @@ describe('the wait of the log relay for a commit', () => {
       expect([warnings, shop.codes()]).toEqual([['RELAY_IS_STANDBY'], []]);
 
       await shop.setStandbys('absent');
-      // The relay reads the setting again after a second.
-      await sleep(systemRuntime, 1_100);
+      await expect.poll(() => seen.standbys).toBe('absent');
       const hidden = await shop.hiddenOrder('after');
       await expect.poll(() => relay.status().inFlight).toBe(1);
       await sleep(systemRuntime, 300);
@@ -485,5 +489,39 @@ describe('the wait of the log relay for a commit', () => {
       await shop.outbox.publish(tx, message(1));
     });
     expect(await shop.payloads(1)).toEqual([1]);
+  });
+
+  it('holds no commit up while the relay is a standby and gets no snapshot', async () => {
+    const server = await ownServer({ max_wal_senders: '1' });
+    const shop = await shopOf('log', server);
+    const { db, seen } = watched(shop.db);
+    await shop.start({ db, logger: { error: () => undefined }, timeoutMs: 600_000 });
+    await shop.setStandbys('*');
+    await shop.order('first', 'on');
+    seen.hangs = true;
+    // The last snapshot expires.
+    await sleep(systemRuntime, 1_100);
+    await shop.order('second', 'on');
+    expect(await shop.payloads(2)).toEqual(['first', 'second']);
+  });
+
+  it('releases a commit that waits for the relay during a smart shutdown, when no connection is accepted', async () => {
+    const server = await ownServer({ synchronous_standby_names: '*' });
+    const shop = await shopOf('log', server);
+    const { db, seen } = watched(shop.db);
+    const relay = await shop.start({ db, logger: { error: () => undefined } });
+    seen.fails = true;
+    await shop.db.transaction(async (tx) => {
+      await tx.query('set local synchronous_commit = on');
+      await shop.outbox.publish(tx, message(1));
+      process.kill(server.pid, 'SIGTERM');
+      const refusal = async () => {
+        const client = new pg.Client(shop.url);
+        return client.connect().then(() => client.end(), errorCode);
+      };
+      await expect.poll(refusal).toBe('57P03');
+    });
+    expect(await shop.payloads(1)).toEqual([1]);
+    await relay.close();
   });
 });

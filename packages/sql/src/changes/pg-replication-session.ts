@@ -58,6 +58,7 @@ export class ReplicationSession {
   #version = 0;
   #pid: string | null | undefined;
   #applicationName = '';
+  #standbyNames = '';
   readonly #queue = new SerialQueue();
   #running = 0;
   #heartbeat: Timer | undefined;
@@ -103,8 +104,12 @@ export class ReplicationSession {
   }
 
   /** The identity of this connection on the server. */
-  get identity(): { readonly pid: number; readonly applicationName: string } {
-    return { pid: Number(this.#pid), applicationName: this.#applicationName };
+  get identity(): { readonly pid: number; readonly applicationName: string; readonly standbyNames: string } {
+    return {
+      pid: Number(this.#pid),
+      applicationName: this.#applicationName,
+      standbyNames: this.#standbyNames,
+    };
   }
 
   async open(): Promise<void> {
@@ -119,6 +124,7 @@ export class ReplicationSession {
     // The join leaves out settings that this version lacks.
     const [found] = await this.query(
       `select pg_backend_pid() as pid, current_setting('application_name') as application_name,
+       current_setting('synchronous_standby_names') as standbys,
        current_setting('server_version_num') as version, (select count(set_config(name, wanted, false)) from pg_settings
          join (values ${settings.map((pair) => `(${pair.map(literal).join()})`).join()}) as s (name, wanted) using (name)),
        least(nullif(setting::int, 0), ${timeoutMs}) as sender_timeout,
@@ -127,6 +133,7 @@ export class ReplicationSession {
     );
     this.#pid = found?.['pid'];
     this.#applicationName = found?.['application_name'] ?? '';
+    this.#standbyNames = found?.['standbys'] ?? '';
     this.#version = Number(found?.['version'] ?? 0);
     this.#senderTimeoutMs = Number(found?.['sender_timeout'] ?? timeoutMs);
     this.#beat();

@@ -28,6 +28,8 @@ export interface StreamOrigin {
   readonly pid: number;
   /** The name by which `synchronous_standby_names` would know the connection. */
   readonly applicationName: string;
+  /** That setting when the connection was opened. */
+  readonly standbyNames: string;
   /** The low 32 bits of the id of the transaction that was handed over last. */
   xid(): number;
   /** Runs a statement on a short connection beside the stream. */
