@@ -50,7 +50,8 @@ describe.each(['postgres', 'mysql'] as const)('updateWithVersion in %s', (kind) 
         if (inside.has(id)) return add(row);
         if (inside.add(id).size === 2) both.resolve();
         await both.promise;
-        await updateWithVersion(db, 'item', 3 - id, add, { runtime: timeless });
+        // After a lost attempt it locks the row, because a pause would never end in this runtime.
+        await updateWithVersion(db, 'item', 3 - id, add, { pessimisticAfter: 1, runtime: timeless });
         return add(row);
       });
     await Promise.all([update(1), update(2)]);
