@@ -168,7 +168,7 @@ export default defineConfig(
   },
   {
     // Compiled as a service would, with settings of its own.
-    files: ['scripts/installs/programs/*.ts'],
+    files: ['scripts/installs/programs/**/*.ts'],
     extends: [tseslint.configs.disableTypeChecked],
     languageOptions: { parserOptions: { project: false } },
     rules: { 'quorate/floors': 'off', '@typescript-eslint/no-require-imports': 'off' },

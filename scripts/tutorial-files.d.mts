@@ -1,3 +1,3 @@
 import type { Snippet } from './snippets.mjs';
 
-export declare function filesOf(markdown: string): Map<string, Snippet>;
+export declare function filesOf(markdown: string, readFile?: (name: string) => string): Map<string, Snippet>;

@@ -6,6 +6,7 @@
 //   <!-- code: one file -->        the fragments of this page are one program together
 //   <!-- code: files -->           the blocks of this page create and change the files of one project; see `filesOf`
 //   <!-- code: declarations -->    the blocks of this page are declarations without bodies
+//   <!-- code: installed -->       the blocks of this page need a framework, so `test:installs -- frameworks` checks them instead
 import { existsSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import ts from 'typescript';
@@ -33,6 +34,7 @@ const { options } = ts.convertCompilerOptionsFromJson(
 function blocksOf(page) {
   const text = readFileSync(root + page, 'utf8');
   const mode = /^<!-- code: (.+) -->$/m.exec(text)?.[1];
+  if (mode === 'installed') return [];
   if (mode === 'files')
     return [...filesOf(text)].map(([name, { line, code }]) => ({
       page,

@@ -15,6 +15,7 @@ const SUBJECTS = {
   'manual-commands': () => import('./manual-commands.mjs'),
   examples: () => import('./examples.mjs'),
   nextjs: () => import('./nextjs.mjs'),
+  frameworks: () => import('./frameworks.mjs'),
   'bundled-function': () => import('./bundled-function.mjs'),
 };
 

@@ -48,6 +48,7 @@ const ONLY_FOR_A_RELEASE = {
   'installs/readme': 'npm run test:installs -- readme',
   'installs/versions': 'npm run test:installs -- versions',
   'installs/orms': 'npm run test:installs -- orms',
+  'installs/frameworks': 'npm run test:installs -- frameworks',
   'other-runtimes': 'npm run test:other-runtimes',
   newest: 'npm run test:newest',
   maintenance: 'TEST_TIER=night npm test -- test/integration/maintenance.test.ts',

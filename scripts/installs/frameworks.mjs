@@ -1,0 +1,15 @@
+// Follows the manual's recipes for Payload, Strapi and AdonisJS. Each gets a new application from `programs/`, which has
+// nothing of Quorate, and then the files and changes that its page prints.
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { row } from './matrix.mjs';
+import { freshFolder, install, tarball } from './project.mjs';
+import { followRecipe, RECIPES } from './recipes.mjs';
+
+for (const name of Object.keys(RECIPES))
+  await row(`the recipe for ${name}`, async () => {
+    const project = freshFolder();
+    cpSync(join(import.meta.dirname, 'programs', name), project, { recursive: true });
+    await install(project, await tarball());
+    await followRecipe(name, project);
+  });
