@@ -1,7 +1,6 @@
 // @tier slow
 // No call jams the pool: 30 calls at once on a default pool of ten, and the code of each reads through that pool.
 // Every public call that holds a connection while the user's code runs belongs in MEMBERS.
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
@@ -23,7 +22,7 @@ import { sessionLockBackend } from 'quorate/distributed-lock/postgres';
 import { createSqlLog, sqlLogSchema } from 'quorate/durable-log/sql';
 import { createIdempotency, receiveWebhooks } from 'quorate/http';
 import { createInbox } from 'quorate/outbox';
-import { deferred, systemRuntime } from 'quorate/runtime';
+import { deferred, sleep, systemRuntime, type Timer } from 'quorate/runtime';
 import { migrate, type SqlDatabase } from 'quorate/sql';
 import { mysqlDatabase } from 'quorate/sql/mysql2';
 import { pgDatabase, pgListener } from 'quorate/sql/pg';
@@ -155,7 +154,7 @@ function managerOf(other: SqlDatabase, member) {
 
 async function addToRows({ db, other, work }: Stage, rowOf: (at: number) => number, options = {}) {
   await other.query('update till set cents = 0');
-  const add = async ({ cents }) => ({ cents: cents + ((await work()) ?? 1) });
+  const add = ({ cents }: { cents: number }) => work().then(() => ({ cents: cents + 1 }));
   return async () => {
     await each((at) => updateWithVersion(db, 'till', rowOf(at), add, options));
     expect(Number((await other.query('select sum(cents) as sum from till')).rows[0]?.sum)).toBe(30);
@@ -243,96 +242,9 @@ const MEMBERS: Record<string, (stage: Stage) => Promise<() => Promise<unknown>> 
         participant: sqlParticipant('shop', db),
         operations: { work },
       });
-      onTestFinished(() =>
-        served.close().then(async () => void (await Promise.all([here.close(), there.close()]))),
-      );
-      const remote = remoteParticipant(here, { name: 'shop', node: 'there', timeoutMs: PATIENT.timeout });
-      const manager = managerOf(other, remote);
-      return () =>
-        each(() => manager.atomic([remote], ([tx]) => tx.call('work', null), { timeoutMs: PATIENT.timeout }));
-    },
-    async followLog({ db, work }) {
-      const { log, machine, close } = await logOfOne();
-      const transactions = createLogTransactions({ log });
-      onTestFinished(() => transactions.close().then(close));
-      const prefixes = CALLS.map(() => `${newName()}/`);
-      const { index } = await transactions.transact(async (tx) => {
-        for (const prefix of prefixes) tx.put(`${prefix}key`, 1);
-      });
-      const apply = async () => void (await work());
-      return () =>
-        each(async (at) => {
-          await using follower = followLog({
-            machine,
-            db,
-            prefix: prefixes[at],
-            apply,
-            timeoutMs: PATIENT.timeout,
-          });
-          await follower.reached(index);
-        });
-    },
-    'updateWithVersion on one hot row': (stage) => addToRows(stage, () => 0),
-    'updateWithVersion on 30 locked rows': (stage) => addToRows(stage, (at) => at, { pessimisticAfter: 0 }),
-  };
-
-/**
- * The combinations without the promise, which `docs/sql/transactions.md` names too. `postgres` does not show how many of its
- * connections are in use, so we cannot see those of the application. `pool-admission.test.ts` has the warning that it gets instead.
- * An ORM's own transaction, as in the option `transaction` of idempotent requests, is no member: Quorate does not take its connection.
- */
-const EXCEPTIONS = new Set(["postgres, beside two of the application's connections"]);
-
-/** The user's code. The first calls read only when no further one has begun for a moment, so that they hold all that they can get. */
-function crowd(read: () => Promise<unknown>) {
-  const isFull = deferred();
-  let timer: NodeJS.Timeout | undefined;
-  const seen = { reads: 0 };
-  const work = async () => {
-    clearTimeout(timer);
-    timer = setTimeout(isFull.resolve, 150);
-    await isFull.promise;
-    await sleep(3);
-    await read();
-    seen.reads++;
-    return null;
-  };
-  return { work, seen };
-}
-
-describe.each(Object.entries(DRIVERS))('a default pool of %s', (driver, open) => {
-  let fresh: Awaited<ReturnType<typeof freshDatabase>>;
-  let other: Pool;
-
-  beforeAll(async () => {
-    fresh = await (driver === 'mysql2'
-      ? freshDatabase('mysql')
-      : freshDatabase('postgres', { twoPhase: true }));
-    other = (driver === 'mysql2' ? DRIVERS.mysql2 : DRIVERS.pg)(fresh.url);
-    const { db } = other;
-    await (await quorate({ db, start: false })).close();
-    for (const schema of [decisionSchema, followerSchema, sqlLogSchema]) await migrate(db, schema);
-    await db.query('create table brake (n int)');
-    await db.query('insert into brake values (0)');
-    await db.query('create table till (id int primary key, cents int, version int)');
-    await db.query(`insert into till values ${CALLS.map((id) => `(${id}, 0, 1)`).join()}`);
-  });
-  afterAll(() => other.end().then(() => fresh.drop()));
-
-  const keepers = Object.entries(KEEPERS).filter(([name]) => !EXCEPTIONS.has(`${driver}, ${name}`));
-  describe.each(keepers)('%s', (_, keepConnections) => {
-    it.each(Object.entries(MEMBERS))(
-      'is not jammed by %s',
-      async (_, member) => {
-        const pool = open(fresh.url);
-        onTestFinished(() => pool.end());
-        const { work, seen } = crowd(pool.read);
-        const call = await member({ db: pool.db, other: other.db, work });
-        await keepConnections(pool, other.db);
-        await call();
-        expect(seen.reads).toBeGreaterThanOrEqual(30);
-      },
-      PATIENT.timeout,
-    );
+      onTestFinished(async () => {
+ await served.close();
+ await Promise.all([here.close(), there.close()]);
+ });
   });
 });

@@ -224,7 +224,9 @@ export class PoolAdmission {
     const { pool } = this.#source;
     const [size, changedMs] = [this.#size(), this.#changedMs];
     const mayBeJammed = (): boolean =>
-      pool?.counts === undefined ? size >= LEAST_SIZE : pool.counts().waiting > this.#trials && this.#free() < 0;
+      pool?.counts === undefined
+        ? size >= LEAST_SIZE
+        : pool.counts().waiting > this.#trials && this.#free() < 0;
     if (size === Infinity || !mayBeJammed()) return;
     this.#isSuspected = true;
     const answered = deferred();

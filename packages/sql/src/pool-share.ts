@@ -54,7 +54,7 @@ export function runsUserCode(options: object): boolean {
 const KEPT = Symbol.for('@quorate/sql#keptForGood');
 
 /** The options for a session or transaction of ours that keeps its connection for as long as its part runs. */
-export function keptForGood<Options extends object>(options: Options): Options {
+export function keptForGood<const Options extends object>(options: Options): Options {
   return { ...options, [KEPT]: true };
 }
 

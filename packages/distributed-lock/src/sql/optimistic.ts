@@ -140,7 +140,8 @@ export async function updateWithVersion<Row extends object = SqlRow>(
   const target = targetOf(db, table, id, options);
   const pauses = backoff(runtime, backoffOptions(options.backoff, { minMs: 1, maxMs: 100 }));
   const { heat, writers } = memoryOf(db);
-  const writer: Writer = { from: target.from, name: target.name, runtime, signal };
+  const limits = { idleTimeoutMs, ...(signal && { signal }) };
+  const writer: Writer = { from: target.from, name: target.name, runtime, limits };
   const noted: typeof change = (row) => {
     const result = change(row);
     writers.noteChange(
@@ -149,14 +150,13 @@ export async function updateWithVersion<Row extends object = SqlRow>(
     );
     return result;
   };
-  const limits = { idleTimeoutMs, ...(signal && { signal }) };
   const limit = heat.limit(target.name, pessimisticAfter);
   for (let conflicts = 0; ; conflicts++) {
     signal?.throwIfAborted();
     if (conflicts >= limit || (pessimisticAfter < Number.POSITIVE_INFINITY && heat.takeHot(target.name))) {
       if (conflicts >= limit) heat.heat(target.name);
       const outcome = await writers
-        .lock(writer, limits, (tx) => lockedAttempt(tx, target, noted))
+        .lock(writer, (tx) => lockedAttempt(tx, target, noted))
         .catch((error: unknown) => {
           // Under REPEATABLE READ the server refuses to lock a row that has changed during the wait for it.
           if (isSerializationFailure(error) && !(error instanceof UnknownOutcomeError)) return undefined;

@@ -18,7 +18,7 @@ export interface Writer {
   readonly from: string;
   readonly name: string;
   readonly runtime: Runtime;
-  readonly signal: AbortSignal | undefined;
+  readonly limits: Pick<TransactionOptions, 'idleTimeoutMs' | 'signal'>;
 }
 
 interface Row {
@@ -48,13 +48,13 @@ export class RowWriters {
   }
 
   /** Runs a transaction that locks the row and calls `change`. */
-  lock<T>(writer: Writer, options: TransactionOptions, work: (tx: SqlTransaction) => Promise<T>): Promise<T> {
+  lock<T>(writer: Writer, work: (tx: SqlTransaction) => Promise<T>): Promise<T> {
     return this.#enter(writer, async (row) => {
       if (row.lockers === 0 && this.#isAsync.get(writer.from) === false)
-        return this.#direct(row, this.#db.transaction(work, options));
+        return this.#direct(row, this.#db.transaction(work, writer.limits));
       row.lockers++;
       try {
-        return await this.#inTurn(writer, row, options, work);
+        return await this.#inTurn(writer, row, writer.limits, work);
       } finally {
         row.lockers--;
       }
@@ -63,16 +63,10 @@ export class RowWriters {
 
   /** Runs one statement that writes the row. */
   write<T>(writer: Writer, statement: (connection: SqlConnection) => Promise<T>): Promise<T> {
-    const { signal } = writer;
     return this.#enter(writer, (row) =>
       row.lockers === 0
         ? this.#direct(row, statement(this.#db))
-        : this.#inTurn(
-            writer,
-            row,
-            { retry: 0, idleTimeoutMs: 60_000, ...(signal && { signal }) },
-            statement,
-          ),
+        : this.#inTurn(writer, row, { ...writer.limits, retry: 0 }, statement),
     );
   }
 
@@ -93,7 +87,7 @@ export class RowWriters {
   }
 
   async #inTurn<T>(
-    { runtime, signal }: Writer,
+    { runtime, limits: { signal } }: Writer,
     row: Row,
     options: TransactionOptions,
     work: (tx: SqlTransaction) => Promise<T>,

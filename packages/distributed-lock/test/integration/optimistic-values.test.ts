@@ -165,7 +165,7 @@ describe.each([
   it.each<[string, (row) => object]>([
     [
       "the row, changed under the column's name",
-      (row) => Object.assign(row, { total_cents: row.total_cents + 7 }),
+      (row) => Object.assign(row, { total_cents: Number(row.total_cents) + 7 }),
     ],
     ['a copy of such a row', (row) => ({ ...Object.assign(row, { total_cents: 8 }) })],
     ["the row, changed under the client's name", (row) => Object.assign(row, { [total]: 8 })],
