@@ -60,8 +60,13 @@ export async function runTrial(app) {
     await traffic.stop();
     const orders = await eventually(() => audit(app, pool));
     await checkAnswers(pool, traffic);
-    assert.match(replicas.map(({ output }) => output).join(), /task[^\n]*(a planted fault|Failed query: commit)/);
-    passed(`${orders} orders and ${traffic.rolledBack} rollbacks, with SIGKILL and SIGTERM: each took effect once`);
+    assert.match(
+      replicas.map(({ output }) => output).join(),
+      /task[^\n]*(a planted fault|Failed query: commit)/,
+    );
+    passed(
+      `${orders} orders and ${traffic.rolledBack} rollbacks, with SIGKILL and SIGTERM: each took effect once`,
+    );
 
     await terminateDuringWork(app, pool, third);
     passed('SIGTERM lets a running task and a running handler finish');
@@ -139,9 +144,15 @@ async function audit(app, pool) {
 /** A good order was stored if it was answered, and a refused one never. Only a replica that ends leaves a request unanswered. */
 async function checkAnswers(pool, { answers, refused }) {
   const stored = new Set((await pool.query('select item from orders')).rows.map(({ item }) => item));
-  assert.deepEqual(refused.filter((item) => stored.has(item)), []);
+  assert.deepEqual(
+    refused.filter((item) => stored.has(item)),
+    [],
+  );
   const answered = [...answers].filter(([, status]) => status !== undefined);
-  assert.deepEqual(answered.filter(([item, status]) => status >= 300 || !stored.has(item)), []);
+  assert.deepEqual(
+    answered.filter(([item, status]) => status >= 300 || !stored.has(item)),
+    [],
+  );
   assert.ok(answers.size - answered.length <= 2 * CLIENTS);
 }
 
@@ -208,7 +219,10 @@ class Replica {
   async isListening() {
     const socket = connect(this.port, '127.0.0.1');
     return once(socket, 'connect')
-      .then(() => true, () => false)
+      .then(
+        () => true,
+        () => false,
+      )
       .finally(() => socket.destroy());
   }
 }

@@ -89,7 +89,11 @@ export async function followRecipe(name, project) {
 function addPage(name, project) {
   const page = readFileSync(join(root, 'docs/quorate', `${name}.md`), 'utf8');
   const files = filesOf(page, (file) => readFileSync(join(project, file), 'utf8'));
-  assert.equal(files.size, page.match(/^```\w/gm).length, 'each block of the page must name a file of its own');
+  assert.equal(
+    files.size,
+    page.match(/^```\w/gm).length,
+    'each block of the page must name a file of its own',
+  );
   for (const [file, { code }] of files) {
     mkdirSync(dirname(join(project, file)), { recursive: true });
     writeFileSync(join(project, file), code);
