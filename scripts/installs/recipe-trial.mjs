@@ -58,7 +58,8 @@ export async function runTrial(app) {
     await terminateUnderTraffic(app, pool, traffic, second);
     await traffic.more(50);
     await traffic.stop();
-    const orders = await eventually(() => audit(app, pool));
+    await eventually(() => checkNoWorkLeft(pool));
+    const orders = await audit(app, pool);
     await checkAnswers(pool, traffic);
     assert.match(
       replicas.map(({ output }) => output).join(),
@@ -127,16 +128,20 @@ async function terminateDuringWork(app, pool, replica) {
     await sleep(systemRuntime, 1_500, { keepAlive: true });
   });
   await eventually(() => assert.equal(replica.process.exitCode, app.exitCode));
+  await checkNoWorkLeft(pool);
   await audit(app, pool);
 }
 
-/** Resolves with the number of orders if each has its effects once, no other effect exists, and no work is left. */
+async function checkNoWorkLeft(pool) {
+  assert.equal(await count(pool, `quorate.saga_instance where status <> 'completed'`), 0);
+  assert.equal(await count(pool, 'quorate.outbox_message'), 0);
+}
+
+/** Resolves with the number of orders if each has its effects once, and no other effect exists. */
 async function audit(app, pool) {
   const ids = async (column, table) =>
     (await pool.query(`select ${column}::text as id from ${table} order by 1`)).rows.map(({ id }) => id);
   const orders = await ids(app.orderId, 'orders');
-  assert.equal(await count(pool, `quorate.saga_instance where status <> 'completed'`), 0);
-  assert.equal(await count(pool, 'quorate.outbox_message'), 0);
   for (const table of EFFECTS) assert.deepEqual(await ids('order_id', table), orders, table);
   return orders.length;
 }
