@@ -1,8 +1,10 @@
 import { createServer, type Server } from 'node:net';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   createTransport,
   createMemoryNetwork,
+  type Link,
   type Message,
   type PeerEvent,
   type Transport,
@@ -10,7 +12,7 @@ import {
 } from '@quorate/transport';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
 import { afterAll, describe, expect, it } from 'vitest';
-import { IMPOSSIBLE_IN_MEMORY, memoryNodes } from './networks.js';
+import { IMPOSSIBLE_IN_MEMORY, LIMIT_MS, memoryNodes } from './networks.js';
 
 /** The same transport with some members replaced. */
 function spoilt(inner: Transport, spoil: (inner: Transport) => Partial<Transport>): Transport {
@@ -29,12 +31,13 @@ function spoilt(inner: Transport, spoil: (inner: Transport) => Partial<Transport
 async function check(
   number: number,
   setup: (nodes: number) => Promise<ConformanceNetwork>,
+  timeoutMs = 1_000,
 ): Promise<unknown> {
   const runs = new Map<number, () => Promise<void>>();
   conformance({
     name: 'spoilt',
     setup,
-    timeoutMs: 1_000,
+    timeoutMs,
     settleMs: 20,
     runner: {
       describe: (_, define) => define(),
@@ -302,6 +305,57 @@ function isBusy({ queuedBytes }: { readonly queuedBytes: number }): boolean {
   return queuedBytes > 0;
 }
 
+/** The same link, whose events of one type come late. Later events wait behind them. */
+function late(link: Link, delayed: PeerEvent['type']): Link {
+  const reportedUp = new Set<string>();
+  let last = Promise.resolve();
+  const inTurn = (type: string, emit: () => void): void => {
+    last = last.then(() => (type === delayed ? sleep(systemRuntime, 50) : undefined)).then(emit);
+  };
+  return {
+    self: link.self,
+    capabilities: link.capabilities,
+    start: (events) =>
+      link.start({
+        up: (peer, session) =>
+          inTurn('up', () => {
+            reportedUp.add(peer);
+            events.up(peer, session);
+          }),
+        down: (peer, reason) =>
+          inTurn('down', () => {
+            reportedUp.delete(peer);
+            events.down(peer, reason);
+          }),
+        frame: (from, session, bytes) => inTurn('frame', () => events.frame(from, session, bytes)),
+      }),
+    send: (to, frame) => (reportedUp.has(to) ? link.send(to, frame) : 'dropped-down'),
+    peers: () => link.peers(),
+    writable: (to, signal) => link.writable(to, signal),
+    close: (drainMs) => link.close(drainMs),
+  };
+}
+
+/** Nodes whose sessions garbage ends. The link of the first node, which sends the garbage, is decorated. */
+function withGarbage(count: number, decorate: (link: Link) => Link): Promise<ConformanceNetwork> {
+  const network = createMemoryNetwork();
+  const links = Array.from({ length: count }, (_, index) => network.link(`n${String(index)}`));
+  const nodes = links.map((link, index) => createTransport(index === 0 ? decorate(link) : link));
+  return Promise.resolve({
+    nodes,
+    sever: () => Promise.resolve(),
+    restore: () => Promise.resolve(),
+    garbage() {
+      network.sever('n0', 'n1');
+      network.restore('n0', 'n1');
+      return Promise.resolve();
+    },
+    async teardown() {
+      for (const node of nodes) await node.close({ drainMs: 0 });
+    },
+  });
+}
+
 describe('the conformance kit finds a transport that', () => {
   for (const [number, defect, spoil] of defects) {
     it(`${defect} (check ${String(number)})`, async () => {
@@ -316,6 +370,12 @@ describe('the conformance kit finds a transport that', () => {
       garbage: () => Promise.resolve(),
     }));
     expect(failure).toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+  });
+
+  it('reports a new session after garbage, but cannot send in it (check 24)', async () => {
+    const mute = (link: Link): Link => ({ ...late(link, 'up'), send: () => 'dropped-down' });
+    const failure = await check(24, (count) => withGarbage(count, mute), LIMIT_MS);
+    expect(failure).toMatchObject({ code: 'PEER_DOWN' });
   });
 
   it('believes everybody (check 25)', async () => {
@@ -359,6 +419,14 @@ describe('the conformance kit', () => {
     await runtime.advance(1_000);
     expect(String(await failure)).toMatch(verdict);
   });
+
+  it.each(['up', 'down'] as const)(
+    'passes in check 24 a link whose dialling side sees the %s later than its accepting side',
+    async (type) => {
+      const failure = await check(24, (count) => withGarbage(count, (link) => late(link, type)), LIMIT_MS);
+      expect(failure).toBeUndefined();
+    },
+  );
 
   it('fails when setup neither offers a hook nor declares it impossible, and when it does both', async () => {
     for (const impossible of [{}, { ...IMPOSSIBLE_IN_MEMORY, stall: 'not so' }]) {

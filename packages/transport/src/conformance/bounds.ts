@@ -1,5 +1,7 @@
+import { errorCode } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 import { setImmediate } from 'node:timers/promises';
+import type { Transport } from '../contract.js';
 import { type Check, type CheckContext, type GarbageKind, numbered, pattern, rejects } from './harness.js';
 
 /** More than any operating system buffers for one connection. */
@@ -42,6 +44,26 @@ function handles(): Map<string, number> {
     counts.set(kind, (counts.get(kind) ?? 0) + 1);
   }
   return counts;
+}
+
+/**
+ * Checks that `from` reaches `to`, which has just begun a new session with it. The two ends of a connection do not learn of
+ * a change at the same moment, so `from` may have no session yet, or still have the old one.
+ */
+async function reachesAgain(check: CheckContext, from: Transport, to: Transport): Promise<void> {
+  const events = check.peerEvents(from);
+  const hasSession = (): boolean => events.items.findLast(({ peer }) => peer === to.self)?.type === 'up';
+  const reach = async (): Promise<void> => {
+    await events.until(hasSession, `${from.self} to see ${to.self} up again`);
+    await check.quiet(from, to);
+  };
+  try {
+    await reach();
+  } catch (error) {
+    // The old session can end only once.
+    if (errorCode(error) !== 'PEER_DOWN') throw error;
+    await reach();
+  }
 }
 
 export const boundsChecks: readonly Check[] = [
@@ -156,7 +178,7 @@ export const boundsChecks: readonly Check[] = [
         await events.until(() => of(0, 'down').length > downs, `the link to close after ${kind} bytes`);
         await check.quiet(check.node(2), b);
         await events.until(() => of(0, 'up').length > ups, `a new session after ${kind} bytes`);
-        await check.quiet(check.node(0), b);
+        await reachesAgain(check, check.node(0), b);
       }
       assert.deepEqual(
         [of(2, 'up').length, of(2, 'down').length],

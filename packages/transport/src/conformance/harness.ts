@@ -205,8 +205,7 @@ export class CheckContext {
       [to, from],
     ] as const) {
       const end = asked.respond(BARRIER, ({ body }) => body);
-      await this.ask(asking, asked.self, BARRIER, new Uint8Array(0));
-      end();
+      await this.ask(asking, asked.self, BARRIER, new Uint8Array(0)).finally(end);
     }
     if (from.capabilities.ordering === 'none') await this.pause(this.limits.settleMs);
     await setImmediate();
