@@ -17,10 +17,7 @@ const pages = [
   'README.md',
   'docs/start.md',
   'docs/guides/operations.md',
-  // The guide to links has a test of its own, in the package of transports.
-  ...readdirSync(join(root, 'docs/extending'))
-    .filter((name) => name !== 'link.md')
-    .map((name) => `docs/extending/${name}`),
+  ...readdirSync(join(root, 'docs/extending')).map((name) => `docs/extending/${name}`),
   ...readdirSync(join(root, 'packages')).flatMap((name) => [
     `packages/${name}/README.md`,
     ...(existsSync(join(root, 'docs', name)) ? readdirSync(join(root, 'docs', name)) : []).map(
