@@ -71,17 +71,24 @@ function optionsOf(name, address) {
 
 function rowOf(member) {
   const comment = ts.getJSDocCommentsAndTags(member).find(ts.isJSDoc)?.comment;
+  if (comment === undefined)
+    throw new Error(
+      `${member.getSourceFile().fileName}: describe ${member.parent.name.text}.${member.name.text} in a doc comment`,
+    );
   return [
     `\`${member.name.text}\``,
     defaultOf(member) ?? (member.questionToken === undefined ? 'required' : 'none'),
-    cellOf(comment ?? `A \`${member.type.getText().replace(/<.*/s, '')}\`.`),
+    cellOf(comment),
   ];
 }
 
 /** The `@defaultValue` of an option, or else those of its fields. */
 function defaultOf(member) {
   const stated = ts.getJSDocTags(member).find(({ tagName }) => tagName.text === 'defaultValue');
-  if (stated !== undefined) return readable(cellOf(stated.comment));
+  if (stated !== undefined) {
+    const value = cellOf(stated.comment);
+    return readable(/Bytes|Payload/.test(member.name.text) ? withByteUnit(value) : value);
+  }
   const fields = (member.type.members ?? []).filter((field) => defaultOf(field) !== undefined);
   return fields.map((field) => `\`${field.name.text}\`: ${defaultOf(field)}`).join('; ') || undefined;
 }
@@ -99,4 +106,13 @@ function cellOf(comment) {
 function readable(value) {
   if (/^('.*'|true|false|[a-z]+[A-Z]\w*)$/.test(value)) return `\`${value}\``;
   return value.replaceAll(/(?<=\d)_(?=\d)/g, ',');
+}
+
+/** A leading number of bytes in MiB or KiB, if it is a whole number of those: `67_108_864` becomes 64 MiB. */
+function withByteUnit(value) {
+  return value.replace(/^[1-9][\d_]*(?=$|, )/, (digits) => {
+    const kib = Number(digits.replaceAll('_', '')) / 1024;
+    if (kib % 1024 === 0) return `${kib / 1024} MiB`;
+    return Number.isInteger(kib) ? `${kib} KiB` : digits;
+  });
 }

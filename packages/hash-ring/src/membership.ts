@@ -47,7 +47,10 @@ export interface MembershipOptions {
    * @defaultValue 1
    */
   readonly reuseBelow?: number;
-  /** @defaultValue systemRuntime */
+  /**
+   * The clock and timers. A test can pass a virtual runtime.
+   * @defaultValue systemRuntime
+   */
   readonly runtime?: Runtime;
 }
 

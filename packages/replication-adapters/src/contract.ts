@@ -93,7 +93,10 @@ export interface GroupOptions<T> extends ErrorReportOptions {
    * @defaultValue 'default'
    */
   readonly name?: string;
-  /** @defaultValue JSON */
+  /**
+   * Turns values into bytes and back. Every member must be able to decode what the others encode.
+   * @defaultValue JSON
+   */
   readonly codec?: Codec<T>;
   /**
    * The largest value, in bytes. A larger one is refused with `TOO_LARGE`.
@@ -127,7 +130,7 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
    */
   readonly ack?: Ack;
   /**
-   * The number of replicas that store a synchronous write besides the primary. No fail-over loses such a write as long
+   * The number of replicas that store a synchronous write besides the primary. No failover loses such a write as long
    * as at most this many nodes fail at a time. In return, `members.length - copies` nodes must be up to choose a new
    * primary.
    * @defaultValue half of the members, rounded down, so that a majority has it
@@ -142,7 +145,7 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
    */
   readonly lease?: (signal: AbortSignal) => Promise<PrimaryLease>;
   /**
-   * Receives writes, with their content, that this node had acknowledged or stored and that a fail-over took back. They
+   * Receives writes, with their content, that this node had acknowledged or stored and that a failover took back. They
    * are removed once this resolves. If it rejects, or the process crashes first, they are handed over again.
    * @defaultValue only the event `lost-writes` reports their number
    */
@@ -341,7 +344,10 @@ export interface ConsensusOptions<T> extends ErrorReportOptions {
   readonly mode: 'consensus';
   /** This node of the log, whose state machine is a `KvMachine` of `@quorate/replicated-log/kv`. It has its own storage. */
   readonly log: ReplicatedLog<KvResult, KvQuery, KvAnswer>;
-  /** @defaultValue JSON */
+  /**
+   * Turns values into bytes and back. Every member must be able to decode what the others encode.
+   * @defaultValue JSON
+   */
   readonly codec?: Codec<T>;
   /**
    * Gives the log a random name with the next write, and adds it to each token and version, so that another log refuses

@@ -16,11 +16,13 @@ import type { ConsensusCore, CoreStatus, MessageCodec, Recovered, StateMachine }
 export interface NodeOptions<M, S extends CoreStatus, R, Q, A> extends ErrorReportOptions {
   /** Creates the core from the recovered log. `seed` differs from one start of a node to the next. */
   readonly core: (recovered: Recovered, seed: number) => ConsensusCore<M, S>;
+  /** Turns the messages of the core into bytes and back. Use that of the core's package, such as `raftCodec`. */
   readonly codec: MessageCodec<M>;
   /** Start it yourself, before or after this call, and close it yourself. The node uses its clock and timers. */
   readonly transport: Transport;
   /** Loaded and closed by the node. */
   readonly storage: LogStorage;
+  /** Applies the committed commands in order, answers queries, and takes and restores snapshots. */
   readonly stateMachine: StateMachine<R, Q, A>;
   /**
    * The channel of this log on the transport, the same on every node.

@@ -69,7 +69,10 @@ export interface BrokerLinkOptions extends ErrorReportOptions {
    * @defaultValue 10_000
    */
   readonly connectTimeoutMs?: number;
-  /** @defaultValue systemRuntime */
+  /**
+   * The clock, timers and randomness. A test can pass a virtual runtime.
+   * @defaultValue systemRuntime
+   */
   readonly runtime?: Runtime;
 }
 

@@ -42,7 +42,10 @@ export interface GossipOptions extends ErrorReportOptions {
    * @defaultValue 5_000
    */
   readonly joinTimeoutMs?: number;
-  /** @defaultValue systemRuntime */
+  /**
+   * The clock, timers and randomness. A test can pass a virtual runtime.
+   * @defaultValue systemRuntime
+   */
   readonly runtime?: Runtime;
 }
 

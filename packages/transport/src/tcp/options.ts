@@ -139,7 +139,10 @@ export interface TcpLinkOptions extends ErrorReportOptions {
     /** The upper limit of every delay, in milliseconds. @defaultValue 5_000 */
     readonly maxMs?: number;
   };
-  /** @defaultValue systemRuntime */
+  /**
+   * The clock, timers and randomness. A test can pass a virtual runtime.
+   * @defaultValue systemRuntime
+   */
   readonly runtime?: Runtime;
 }
 
