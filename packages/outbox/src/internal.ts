@@ -31,7 +31,6 @@ export { deferStartOf } from './messages/time-limit.js';
 export { dedupeNameOfRow, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
-export type { DefersRetries } from './relay/reading/deferred-retries.js';
 export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
 export type {
   AdminStore,

@@ -1,6 +1,5 @@
 /** The drain of all parts together. */
 import type { Scheduler, Schedules } from '@quorate/outbox';
-import type { DefersRetries } from '@quorate/outbox/internal';
 import type { DrainOptions, DrainResult, Runtime } from '@quorate/runtime';
 import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
 import { workOf } from '@quorate/tcc-saga/internal';
@@ -52,9 +51,6 @@ export function drainAll(
   ];
 
   async function work(limit: DrainLimit | undefined): Promise<void> {
-    // Code that awaits other work may need any retry, and a started relay takes them all.
-    const mayDefer = (): boolean => parts.isOnlyWorker() && !workOf(coordinator).shutdown.hasWaits;
-    using _retries = (relay as Partial<DefersRetries> | undefined)?.deferRetries?.(mayDefer);
     const step = (...drained: (Drainable | undefined)[]): Promise<(DrainResult | undefined)[]> =>
       drainStep(runtime, parts, drained, limit);
     // With a limit the parts begin side by side, or the backlog of one would use up the time of the others in every call.

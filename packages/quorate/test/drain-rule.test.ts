@@ -54,29 +54,62 @@ it('ends although the retries of a handler and of a task each become due while t
   expect(ran).toEqual(['task', 'handler', 'task']);
 });
 
-it('ends beside a failing handler that begins a task, and runs all that each of its calls has begun', async () => {
-  const [db, ran] = [new Sqlite(':memory:'), [] as string[]];
-  const publish = (topic: string) =>
-    q.db.transaction((tx) => q.outbox.publish(tx, { topic, key: 'order-1', payload: 1 }));
-  const task = defineTask('task', () => publish('audited').then(() => void ran.push('task')));
-  async function placed() {
-    await q.task(task).begin({ input: undefined });
-    // The outage ends at last, so that a drain which continues returns too.
-    if (ran.push('placed') < 30) throw new RetryAfterError(1_000, { usesAttempt: false });
+describe('each turn takes the retries that are due, however often an event has failed', () => {
+  /** Each task takes two seconds on the clock of the database and publishes `staged`. A retry is due after one. */
+  async function service(events: (begin: () => Promise<unknown>, stages: () => number) => object) {
+    const db = new Sqlite(':memory:');
+    let stages = 0;
+    const publish = (topic: string) => q.db.transaction((tx) => q.outbox.publish(tx, { topic, payload: 1 }));
+    const task = defineTask('stage', () => publish('staged').then(() => void stages++));
+    const begin = () => q.task(task).begin({ input: undefined });
+    const q = await testQuorate({ db, tasks: [task], events: events(begin, () => stages), onError() {} });
+    db.function('unixepoch', { varargs: true }, (...args) => {
+      const seconds = q.now() / 1_000 + 2 * stages;
+      return args.includes('subsec') ? seconds : Math.floor(seconds);
+    });
+    await publish('placed');
+    return Object.assign(q, { begin });
   }
-  const events = { placed, audited: () => void ran.push('audited') };
-  await using q = await testQuorate({ db, tasks: [task], events, onError() {} });
-  // Each task takes two seconds on the clock of the database.
-  db.function('unixepoch', { varargs: true }, (...args) => {
-    const seconds = q.now() / 1_000 + 2 * ran.filter((one) => one === 'task').length;
-    return args.includes('subsec') ? seconds : Math.floor(seconds);
+  const retries = { maxAttempts: 5, backoff: { minMs: 1_000, maxMs: 1_000 } };
+
+  it.each([
+    ['done', 3],
+    ['done', 5],
+    ['dead', Infinity],
+  ])('a handler that begins a task in each attempt is %s (it succeeds at attempt %d)', async (end, last) => {
+    const ends: string[] = [];
+    await using q = await service((begin, stages) => ({
+      staged() {},
+      placed: {
+        ...retries,
+        async handle() {
+          await begin();
+          if (stages() + 1 < last) throw new Error('the partner is busy');
+          ends.push('done');
+        },
+        onFailed: () => void ends.push('dead'),
+      },
+    }));
+    await q.drain();
+    expect(ends).toEqual([end]);
   });
-  await publish('placed');
-  const rounds = (count: number) => ['audited', 'placed', 'task'].flatMap((one) => Array(count).fill(one));
-  expect((await q.drain({})).workLeft).toBe(true);
-  expect(ran.toSorted()).toEqual(rounds(2));
-  await q.drain();
-  expect(ran.toSorted()).toEqual(rounds(4));
+
+  it('a handler that fails until a chain of tasks has ended succeeds', async () => {
+    const seen: number[] = [];
+    await using q = await service((begin, stages) => ({
+      staged: async () => void (stages() < 4 && (await begin())),
+      placed: {
+        ...retries,
+        handle() {
+          seen.push(stages());
+          if (stages() < 4) throw new Error('the import has not ended');
+        },
+      },
+    }));
+    await q.begin();
+    await q.drain();
+    expect(seen).toEqual([1, 2, 3, 4]);
+  });
 });
 
 it('keeps its order if nothing awaits: jobs, then sagas, then events', async () => {

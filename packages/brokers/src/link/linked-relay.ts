@@ -1,6 +1,6 @@
 /** A relay whose start, drain, health and close include the broker. */
 import type { TableRelay } from '@quorate/outbox';
-import { type DefersRetries, type TakesStored, withTopicNames } from '@quorate/outbox/internal';
+import { type TakesStored, withTopicNames } from '@quorate/outbox/internal';
 import {
   abortable,
   type DrainOptions,
@@ -24,7 +24,7 @@ const LAG_TIMEOUT_MS = 2_000;
 
 /** The parts of a linked relay. */
 export interface RelayParts {
-  readonly relay: TableRelay & TakesStored & DefersRetries;
+  readonly relay: TableRelay & TakesStored;
   readonly names: TopicNames;
   readonly arrivals: Arrivals;
   /** Awaited before the relay works. */
@@ -37,7 +37,7 @@ export interface RelayParts {
 export function linkedRelay(
   settings: LinkSettings,
   { relay, names, arrivals, prepare, checkStart }: RelayParts,
-): TableRelay & DefersRetries {
+): TableRelay {
   const { runtime, broker, subscribes } = settings;
   const newIntake = (): Intake | undefined =>
     subscribes.size === 0 ? undefined : new Intake(settings, arrivals, relay);
@@ -119,7 +119,6 @@ export function linkedRelay(
     status: () => relay.status(),
     wake: () => relay.wake(),
     expect: () => relay.expect(),
-    deferRetries: (mayDefer) => relay.deferRetries(mayDefer),
     pause: () => relay.pause(),
     resume: () => relay.resume(),
     setLocalConcurrency(topic, localConcurrency) {

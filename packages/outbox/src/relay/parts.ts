@@ -19,7 +19,6 @@ import { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
 import { Pipeline, type PipelineParts } from './pipeline.js';
 import { Poller, type PollerParts } from './poller.js';
-import { DeferredRetries } from './reading/deferred-retries.js';
 import { Leftovers } from './reading/leftovers.js';
 import { PageReader } from './reading/page-reader.js';
 import { Pauses } from './reading/pauses.js';
@@ -91,13 +90,7 @@ export function relayParts<T extends object>(
     ...reading,
     handOver: (messages, holds): Promise<Fetched<T>[]> => pipeline.deliverPermitted(messages, holds),
   });
-  const carrying = {
-    ...reading,
-    limited,
-    leftovers: new Leftovers(settings, stores),
-    retries: new DeferredRetries(),
-    wake,
-  };
+  const carrying = { ...reading, limited, leftovers: new Leftovers(settings, stores), wake };
   const pipeline = new Pipeline<T>(carrying);
   const polling = { ...carrying, pipeline };
   const poller = new Poller<T>(polling);

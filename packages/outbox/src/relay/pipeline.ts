@@ -28,7 +28,6 @@ import type { TopicSlots } from './delivery/topic-slots.js';
 import { type Hold, type LeaseKeeper, leasesOf } from './leases/leases.js';
 import type { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
-import type { DeferredRetries } from './reading/deferred-retries.js';
 import type { Leftovers } from './reading/leftovers.js';
 import type { PageReader, PageWish } from './reading/page-reader.js';
 import type { Pauses } from './reading/pauses.js';
@@ -43,7 +42,6 @@ export interface PipelineParts<T extends object> {
   readonly leases: LeaseKeeper<T>;
   readonly pauses: Pauses;
   readonly leftovers: Leftovers<T>;
-  readonly retries: DeferredRetries;
   readonly pages: PageReader<T>;
   readonly limited: LimitedTopics<T>;
   readonly inFlight: InFlight<Fetched<T>>;
@@ -164,10 +162,9 @@ export class Pipeline<T extends object> {
 
   /** Writes verdicts down: a message is deleted, waits for another attempt, or becomes a dead letter. */
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
-    const { settings, stores, leases, leftovers, retries } = this.#parts;
+    const { settings, stores, leases, leftovers } = this.#parts;
     this.#hasLeftSome ||= judged.some(({ verdict }) => verdict.do !== 'ack');
     leftovers.onJudged(judged);
-    retries.onJudged(judged);
     const settlement = await leases.settle(judged);
     // A message without its row is delivered, so the row stays unless the message has certainly left.
     if (settlement.fenced + settlement.refused.length > 0) return settlement;
@@ -242,12 +239,11 @@ export class Pipeline<T extends object> {
 
   /** Reads from the partitions in turn, and marks the messages that later ones replace. */
   async #read(wish: PageWish, holds: readonly Hold[], signal: AbortSignal): Promise<Fetched<T>[]> {
-    const { stores, pages, crashes, retries } = this.#parts;
+    const { stores, pages, crashes } = this.#parts;
     const { topic = '' } = wish;
     const last = this.#lastPartitions.get(topic) ?? -1;
     await crashes.prepare();
-    const read = await pages.read({ ...wish, withoutKeys: retries.keys }, pages.turnAfter(last, holds));
-    const page = await markReplaced(stores.dedupe, read);
+    const page = await markReplaced(stores.dedupe, await pages.read(wish, pages.turnAfter(last, holds)));
     // Its turn was given up, so the page may be old.
     signal.throwIfAborted();
     this.#rowsRead += page.length;

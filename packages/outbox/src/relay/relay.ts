@@ -43,7 +43,6 @@ import type { Topics } from '../messages/message.js';
 import type { EventStores } from '../store-contracts/event-stores.js';
 import type { Stored, TakesStored } from '../store-contracts/message-table.js';
 import { storesOf } from '../stores/stores-of.js';
-import type { DefersRetries } from './reading/deferred-retries.js';
 import { finishVisit, publishDue } from './drain.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import {
@@ -72,7 +71,7 @@ export function relayOn<T extends object>(
   database: EventStores,
   options: Omit<RelayOptions<T>, 'db'>,
   link?: RelayLink,
-): TableRelay & TakesStored & DefersRetries {
+): TableRelay & TakesStored {
   if (options.listener !== undefined && !database.notifies)
     throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
   return new OutboxRelay(relaySettings(options, link), database, link?.service);
@@ -91,7 +90,7 @@ const SHOWN_AS = {
 
 type State = keyof typeof SHOWN_AS;
 
-class OutboxRelay<T extends object> implements TableRelay, TakesStored, DefersRetries {
+class OutboxRelay<T extends object> implements TableRelay, TakesStored {
   readonly topics: TopicAdmin;
   readonly #parts: RelayParts<T>;
   readonly #queues: QueueWatch;
@@ -203,11 +202,6 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored, DefersRe
     return pipeline.takeStored(write, () => this.#state === 'running');
   }
 
-  deferRetries(mayDefer: () => boolean): Disposable {
-    const { retries } = this.#parts;
-    return retries.beginDrain(mayDefer);
-  }
-
   pause(): void {
     const { pauses } = this.#parts;
     pauses.pauseRelay();
@@ -304,8 +298,7 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored, DefersRe
 
   async #visit(limit: DrainLimit | undefined): Promise<void> {
     const { signal } = this.#abandon;
-    const { courier, limited, retries } = this.#parts;
-    retries.beginVisit();
+    const { courier, limited } = this.#parts;
     const resume = limit && courier.windDownAt(limit);
     this.#move('new', 'visiting');
     try {

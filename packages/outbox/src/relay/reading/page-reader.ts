@@ -4,7 +4,6 @@ import { hasTopic, type TopicSet } from '../../core/topics.js';
 import { type Hold, type LeaseKeeper, leasesOf } from '../leases/leases.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RelayStores } from '../../store-contracts/relay-stores.js';
-import type { TopicKeys } from './deferred-retries.js';
 
 /** A page to read. */
 export interface PageWish {
@@ -14,8 +13,6 @@ export interface PageWish {
   readonly withoutTopics: readonly string[];
   /** Topics to read each by itself. A read leaves out the keys in flight by their hashes, which are the same in all topics. */
   readonly apart?: readonly string[];
-  /** Further keys to leave out. Their topics are read apart. */
-  readonly withoutKeys?: TopicKeys | undefined;
 }
 
 /** The pages of one relay. */
@@ -44,10 +41,9 @@ export class PageReader<T extends object> {
 
   /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
   async read(
-    { limit, topic, withoutTopics, apart: slow = [], withoutKeys }: PageWish,
+    { limit, topic, withoutTopics, apart = [] }: PageWish,
     holds: readonly Hold[],
   ): Promise<Fetched<T>[]> {
-    const apart = [...slow, ...(withoutKeys?.keys() ?? [])];
     const groups = new Map<string, { readonly topics: TopicSet; readonly partitions: number[] }>();
     for (const hold of holds) {
       const topics = topic === undefined ? this.#leases.topicsOf(hold) : { only: [topic], without: [] };
@@ -65,7 +61,7 @@ export class PageReader<T extends object> {
       for (const one of apart) if (hasTopic(open, one)) readers.set(one, { only: [one], without: [] });
       for (const [reader, topics] of readers) {
         const flight = {
-          keysInFlight: this.#inFlight.keyHashes(topics).concat(withoutKeys?.get(reader) ?? []),
+          keysInFlight: this.#inFlight.keyHashes(topics),
           inFlight: new Map(this.#inFlight.perPartition),
         };
         const request = { ...group, ...flight, limit, topics, reader };
