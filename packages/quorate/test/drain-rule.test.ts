@@ -60,7 +60,7 @@ describe('each turn takes the retries that are due, however often an event has f
     const db = new Sqlite(':memory:');
     let stages = 0;
     const publish = (topic: string) => q.db.transaction((tx) => q.outbox.publish(tx, { topic, payload: 1 }));
-    const task = defineTask('stage', () => publish('staged').then(() => void stages++));
+    const task = defineTask('stage', () => publish('staged').then(() => stages++));
     const begin = () => q.task(task).begin({ input: undefined });
     const q = await testQuorate({ db, tasks: [task], events: events(begin, () => stages), onError() {} });
     db.function('unixepoch', { varargs: true }, (...args) => {
@@ -97,7 +97,9 @@ describe('each turn takes the retries that are due, however often an event has f
   it('a handler that fails until a chain of tasks has ended succeeds', async () => {
     const seen: number[] = [];
     await using q = await service((begin, stages) => ({
-      staged: async () => void (stages() < 4 && (await begin())),
+      async staged() {
+        if (stages() < 4) await begin();
+      },
       placed: {
         ...retries,
         handle() {
