@@ -5,7 +5,7 @@ import { OutboxError } from '../errors.js';
 import { type Column, comparableText } from './columns.js';
 import type { SourceTable } from '../contract.js';
 import { verb } from './statements.js';
-import { type Layout, readLayout, tablePath } from './table-layout.js';
+import { type Layout, readCreated, readLayout, readStamp, tablePath } from './table-layout.js';
 
 /** The names of a table and its columns, as far as they were given. */
 export interface Naming {
@@ -49,6 +49,19 @@ export function unsuitableKey(
   );
 }
 
+/** Whether tables are as they were read. MySQL does not show every migration; there no statement casts to a remembered type. */
+export async function areCurrent(db: SqlConnection, tables: readonly Table[]): Promise<boolean> {
+  if (db.dialect === 'postgres') {
+    const paths = tables.map(({ path }) => path);
+    return (await readStamp(db, paths)) === tables.map(({ layout }) => layout.stamp).join();
+  }
+  const created = await readCreated(
+    db,
+    tables.map(({ naming }) => naming),
+  );
+  return tables.every(({ layout }, at) => layout.created === created[at]);
+}
+
 /** A table that is read or written. */
 export class Table {
   readonly dialect: ServerDialect;
@@ -85,7 +98,7 @@ export class Table {
       );
     const names = this.key.map(({ name }) => name);
     const isUnique = layout.uniqueKeys.some((unique) =>
-      unique.every((name) => this.key.some((one) => this.#isNamed(one, name))),
+      unique.every((name) => this.key.some((one) => this.isNamed(one, name))),
     );
     // A view has no keys, and is trusted.
     if (!isUnique && layout.primaryKey.length > 0)
@@ -108,7 +121,15 @@ export class Table {
   }
 
   isNullable(column: Column): boolean {
-    return this.layout.nullable.some((name) => this.#isNamed(column, name));
+    return this.layout.nullable.some((name) => this.isNamed(column, name));
+  }
+
+  /** For a table without a primary key: the same table with `key`, if that is one of its unique keys. */
+  keyedBy(key: readonly string[]): Table {
+    const isKey = (unique: readonly string[]): boolean => unique.toSorted().join() === key.toSorted().join();
+    return this.key.length === 0 && this.layout.uniqueKeys.some(isKey)
+      ? new Table(this.dialect, { ...this.naming, key }, this.layout)
+      : this;
   }
 
   /** The same table with the columns that are not synchronised, too. */
@@ -158,7 +179,7 @@ export class Table {
   }
 
   column(name: string): Column {
-    const found = this.layout.columns.find((column) => this.#isNamed(column, name));
+    const found = this.layout.columns.find((column) => this.isNamed(column, name));
     if (found === undefined) throw this.#noColumn(name);
     return { ...found, name };
   }
@@ -177,7 +198,12 @@ export class Table {
     return { id: schema === 'public' ? name : `${schema}.${name}`, schema, name, key, columns };
   }
 
-  /** Refuses a source whose rows do not fill this table as it is meant to be. */
+  /** The same with its types, by which a target judges its values. */
+  describeTypes(): SourceTable {
+    return { ...this.describe(), dialect: this.dialect, types: this.columns.map(({ type }) => type) };
+  }
+
+  /** Refuses a source whose rows do not fill this table as it is meant to be. Keys of one column are judged by their values: see `crossedKeys`. */
   checkSource({ id, key, columns, generated = [] }: SourceTable): void {
     const own = this.key.map(({ name }) => name);
     if (key.length !== own.length || (key.length > 1 && key.join() !== own.join()))
@@ -197,7 +223,7 @@ export class Table {
           'Take it out of `columns`, or make the source send it',
       );
     const unfilled = generated.find(
-      (name) => !columns.includes(name) && this.writable.some((column) => this.#isNamed(column, name)),
+      (name) => !columns.includes(name) && this.writable.some((column) => this.isNamed(column, name)),
     );
     if (this.naming.columns === undefined && unfilled !== undefined)
       throw new OutboxError(
@@ -273,7 +299,8 @@ export class Table {
     );
   }
 
-  #isNamed(column: Column, name: string): boolean {
+  /** Whether the server takes `name` for that column's. */
+  isNamed(column: Column, name: string): boolean {
     return (
       column.name === name || (this.dialect === 'mysql' && column.name.toLowerCase() === name.toLowerCase())
     );

@@ -5,9 +5,11 @@ import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Followed } from './copy-keys.js';
+import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
-import { readStamp } from '../tables/table-layout.js';
-import type { Table } from '../tables/table.js';
+import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';
+import { areCurrent, type Table } from '../tables/table.js';
+import { mayChangeValues } from '../tables/type-pairs.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
@@ -19,8 +21,11 @@ export class CopyTables implements Copy {
   readonly tables: readonly Table[];
   /** The `id`s of the source's tables that have no copy. */
   readonly leftOut: readonly string[];
+  /** Filled by {@link CopyTables.findCrossedKeys}. */
+  readonly crossed = new Map<Table, CrossedKeys>();
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
+  #converting: Conversions | undefined;
 
   constructor(
     readonly sources: readonly SourceTable[],
@@ -42,12 +47,41 @@ export class CopyTables implements Copy {
     return found;
   };
 
+  /** The changes of each table that has some. */
+  byTable(changes: readonly Change<SqlRow>[]): Map<Table, Change<SqlRow>[]> {
+    const byTable = new Map<Table, Change<SqlRow>[]>();
+    for (const change of changes) {
+      const table = this.tableOf(change);
+      const own = byTable.get(table);
+      if (own === undefined) byTable.set(table, [change]);
+      else own.push(change);
+    }
+    return byTable;
+  }
+
   /** Each table with its table of the source. */
   followed(): Followed[] {
     return this.sources.flatMap((source) => {
       const table = this.byId.get(source.id);
       return table === undefined ? [] : { table, source };
     });
+  }
+
+  /** Notes the tables whose keys are crossed with the source's. `isNeverRenamed` is passed on to `crossedKeys`. */
+  findCrossedKeys(isNeverRenamed: (pair: Followed) => boolean): void {
+    for (const { table, source } of this.followed()) {
+      const keys = crossedKeys(table, source, isNeverRenamed({ table, source }));
+      if (keys !== undefined) this.crossed.set(table, keys);
+    }
+  }
+
+  /** Refuses a row that would lose the value of its key. */
+  checkKeys(batch: ChangeBatch<SqlRow>): void {
+    for (const keys of this.crossed.values())
+      for (const change of batch.changes) {
+        const error = (change.table ?? keys.id) === keys.id ? crossedChange(keys, change) : undefined;
+        if (error !== undefined) throw refused(error, [keys.id]);
+      }
   }
 
   /** The same copy with a newer reading of some tables. */
@@ -99,23 +133,24 @@ export class CopyTables implements Copy {
     );
   }
 
-  /** Whether the tables are as they were read. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
+  /** Whether the tables are as they were read. */
   async isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
-    if (tx.dialect !== 'postgres') return true;
     const tables = this.#nextToCheck(batch);
-    const stamp = await readStamp(
-      tx,
-      tables.map(({ path }) => path),
-    );
-    return stamp === tables.map(({ layout }) => layout.stamp).join();
+    if (!(await areCurrent(tx, tables))) return false;
+    if (tx.dialect === 'postgres') return true;
+    this.#converting ??= JSON.parse(this.conversions()) as Conversions;
+    for (const table of tables)
+      if (this.#converting[this.idOf(table)] !== undefined && !(await hasSameTypes(tx, table))) return false;
+    return true;
   }
 
-  /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. */
+  /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. In MySQL, which opens each table for that, a part of a load counts as plain. */
   #nextToCheck(batch: ChangeBatch<SqlRow>): readonly Table[] {
     const { log, more = false, reload, truncated = [], outdated = [], states } = batch;
     const named = truncated.length + outdated.length + (states?.whole.length ?? 0);
     const isPlain = log === 'changes' && !more && reload === undefined && named === 0;
-    if (!isPlain || batch.changes.length === 0) return this.tables;
+    const isLoad = log === 'rows' && this.tables[0]?.dialect === 'mysql';
+    if (!(isPlain || isLoad) || batch.changes.length === 0) return this.tables;
     const written = new Set(batch.changes.map(({ table }) => table));
     this.#turn = (this.#turn + 1) % Math.ceil(this.tables.length / IDLE_TABLES_CHECKED);
     return this.tables.filter(
@@ -126,10 +161,10 @@ export class CopyTables implements Copy {
 
   /** The columns that convert their values, as a text to keep. */
   conversions(): string {
-    const entries = this.sources.flatMap(({ id, columns, types = [] }) => {
-      const own = this.byId.get(id)?.layout.columns.filter(({ name, type, dialect }) => {
-        const original = types[columns.indexOf(name)];
-        return dialect === 'postgres' && original !== undefined && original !== type;
+    const entries = this.sources.flatMap(({ id, columns, types = [], dialect = 'postgres' }) => {
+      const own = this.byId.get(id)?.layout.columns.filter((column) => {
+        const type = types[columns.indexOf(column.name)];
+        return type !== undefined && mayChangeValues({ dialect, type }, column);
       });
       return own === undefined || own.length === 0
         ? []
@@ -147,4 +182,14 @@ export class CopyTables implements Copy {
       ),
     );
   }
+}
+
+/** Whether the columns of a table in MySQL still have the types that were read. Its time of creation misses a quick migration. */
+export async function hasSameTypes(tx: SqlConnection, { naming, layout }: Table): Promise<boolean> {
+  const { rows } = await tx.query<{ type: string }>(
+    `select convert(column_type using utf8mb4) as type from information_schema.columns
+     where table_schema = coalesce(?, database()) and table_name = ? order by ordinal_position`,
+    [naming.schema ?? null, naming.table],
+  );
+  return rows.map(({ type }) => type).join() === layout.columns.map(({ type }) => type).join();
 }

@@ -9,6 +9,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { listOf } from '../tables/statements.js';
 import { tablePath } from '../tables/table-layout.js';
 import type { Table } from '../tables/table.js';
+import { createInMysql } from '../tables/temporary-tables.js';
 import { differ, isDeleted, type LoadedTable, sameKey } from './loaded-table.js';
 import { isRefusal } from './refusals.js';
 
@@ -113,12 +114,12 @@ async function lift(
       ? reference.refers
       : `(${differ(referred)} and ${reference.refers})`;
   });
-  if (!isPostgres) await tx.query(`drop temporary table if exists ${path}`);
-  await tx.query(
-    `create temporary table ${path} as select ${[...key, ...own].map(({ quoted }) => `t.${quoted}`).join(', ')}
-     ${changed} ${harms.map((harm) => `and not ${harm}`).join(' ')}`,
-  );
-  if (isPostgres) await tx.query(`analyze ${path}`);
+  const select = `${[...key, ...own].map(({ quoted }) => `t.${quoted}`).join(', ')}
+     ${changed} ${harms.map((harm) => `and not ${harm}`).join(' ')}`;
+  if (isPostgres) {
+    await tx.query(`create temporary table ${path} as select ${select}`);
+    await tx.query(`analyze ${path}`);
+  } else await createInMysql(tx, path, select);
   await tx.query(
     isPostgres
       ? `delete from ${scope} as t using ${path} as s where ${sameKey(table)}`
@@ -157,7 +158,8 @@ async function changeInPlace(
       `delete from ${scope} as t where ${isDeleted(loaded)} ${references.map(({ refers }) => `and not ${refers}`).join(' ')}`,
     );
   // Each pass runs against the last one, so values that have shifted along the key take two passes.
-  const passes = `declare sync_row record; sync_pass int := 0; sync_moved boolean := true; begin
+  const passes = `#variable_conflict use_variable
+    declare sync_row record; sync_pass int := 0; sync_moved boolean := true; begin
     while sync_moved loop
       sync_moved := false; sync_pass := sync_pass + 1;
       for sync_row in select s.* from ${scope} as t join ${scratch.path} as s on ${sameKey(table)} where ${differ(set)}

@@ -9,7 +9,7 @@
  */
 import { describeError, InvalidOptionError } from '@quorate/runtime';
 import { isForeignKeyViolation, isUniqueViolation, type SqlRow, sqlStateOf } from '@quorate/sql';
-import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
+import type { ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { OutboxError, WriteRefusedError } from '../errors.js';
 import type { Table } from '../tables/table.js';
 import { CopyKeys } from './copy-keys.js';
@@ -21,6 +21,9 @@ import { withoutTables } from './own-tables.js';
 import { culpritOf, isRefusal, isUnfitValue, refused } from './refusals.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
+import { checkRecords } from './table-records.js';
+import type { ValueGuard } from './value-guard.js';
+import type { Written } from './value-search.js';
 import { NeedsStaging, writeStates } from './write-states.js';
 
 type Batch = ChangeBatch<SqlRow>;
@@ -43,20 +46,23 @@ const wouldRecur = (error: unknown): boolean => isRefusal(error) || isUnfitValue
 /** Makes the writers of a target that takes states. All other batches, also those of a first load, go to a writer from `beginOther`. */
 export function roundWriter(
   describe: Describe,
+  guard: ValueGuard,
   beginOther: (writing: Writing) => Writer,
 ): (writing: Writing) => Writer {
   const memory: Memory = {};
-  return (writing) => new RoundWriter(writing, describe, memory, beginOther(writing));
+  return (writing) => new RoundWriter(writing, describe, guard, memory, beginOther(writing));
 }
 
 class RoundWriter implements Writer {
   #catalog: Catalog | undefined;
   #way: 'other' | 'direct' | 'staged' = 'other';
   #staging: Staging | undefined;
+  #written: Written | undefined;
 
   constructor(
     private readonly writing: Writing,
     private readonly describe: Describe,
+    private readonly guard: ValueGuard,
     private readonly memory: Memory,
     private readonly other: Writer,
   ) {}
@@ -66,22 +72,29 @@ class RoundWriter implements Writer {
     if (states === undefined) return this.other.write(batch);
     if (sources === undefined) throw new InvalidOptionError('from', log, 'a mysqlTablesSource');
     if (log === 'rows') {
-      const { copy } = await (expectsEmpty === true ? this.#readAll(sources) : this.#read(sources, batch));
+      const { copy } = await (expectsEmpty === true
+        ? this.#readAll(sources, batch)
+        : this.#read(sources, batch));
       changesByTable(copy, batch);
       return this.other.write(batch);
     }
     const { tx, isWhole: hasParts, isRepeated } = this.writing;
     if (hasParts || isRepeated || states.whole.length > 0) await this.#stage(sources, batch, states.whole);
-    else if (batch.changes.length > 0) {
+    else {
+      // An idle copy notices here that one of its tables was replaced.
       const { copy, keys } = await this.#read(sources, batch);
       this.#way = 'direct';
-      await writeStates(tx, changesByTable(copy, batch), keys);
+      if (batch.changes.length > 0) await writeStates(tx, this.#admitted(copy, batch), keys);
     }
     return [];
   }
 
   end(): void {
     this.other.end();
+  }
+
+  written(): Written {
+    return this.#written ?? this.other.written();
   }
 
   asksAgain(error: unknown): boolean {
@@ -105,6 +118,13 @@ class RoundWriter implements Writer {
     return refused(withCure(error), culprits ?? []);
   }
 
+  #admitted(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
+    const byTable = changesByTable(copy, batch);
+    for (const [table, changes] of byTable)
+      byTable.set(table, this.guard.admitStates(copy, table, changes, this.writing.onWarning));
+    return (this.#written = byTable);
+  }
+
   /** Collects a batch in temporary tables, and merges them after the last one. */
   async #stage(sources: readonly SourceTable[], batch: Batch, whole: readonly string[]): Promise<void> {
     const { tx, isWhole: hasParts } = this.writing;
@@ -112,7 +132,7 @@ class RoundWriter implements Writer {
     const isFirst = this.#staging === undefined;
     const { copy } = await (isFirst ? this.#readForMerge(sources, batch, whole) : this.#read(sources, batch));
     const staging = (this.#staging ??= await Staging.create(tx, copy, copy.named(whole)));
-    for (const [table, changes] of changesByTable(copy, batch)) {
+    for (const [table, changes] of this.#admitted(copy, batch)) {
       // A whole table loses the rows that the round lacks anyway.
       const needed = whole.includes(copy.idOf(table))
         ? changes.filter(({ row }) => row !== undefined)
@@ -132,7 +152,7 @@ class RoundWriter implements Writer {
     await staging.mergeRound(tx, now.copy, whole, now.keys);
   }
 
-  /** The catalog as it was last read, unless the source's tables have changed, or PostgreSQL says that the copy's have. */
+  /** The catalog as it was last read, unless the source's tables have changed, or the copy's server says that its own have. */
   async #read(sources: readonly SourceTable[], batch: Batch): Promise<Catalog> {
     const fits = ({ copy }: Catalog): boolean =>
       copy.sources === sources || JSON.stringify(copy.sources) === JSON.stringify(sources);
@@ -140,10 +160,10 @@ class RoundWriter implements Writer {
     const { known } = this.memory;
     if (known !== undefined && fits(known) && (await known.copy.isCurrent(this.writing.tx, batch)))
       return (this.#catalog = known);
-    return this.#readAll(sources);
+    return this.#readAll(sources, batch);
   }
 
-  /** MySQL does not tell of a migration. A merge relies on the foreign keys, and a whole table usually follows a migration. */
+  /** MySQL does not tell of every migration. A merge relies on the foreign keys, and a whole table usually follows a migration. */
   async #readForMerge(
     sources: readonly SourceTable[],
     batch: Batch,
@@ -153,21 +173,22 @@ class RoundWriter implements Writer {
     const { known } = this.memory;
     const catalog = await this.#read(sources, batch);
     if (tx.dialect === 'postgres' || catalog !== known) return catalog;
-    if (!(await catalog.keys.isCurrent(tx))) return this.#readAll(sources);
+    if (!(await catalog.keys.isCurrent(tx))) return this.#readAll(sources, batch);
     const migrated = sources.filter(({ id }) => whole.includes(id));
     return migrated.length === 0
       ? catalog
-      : this.#adopt(catalog.copy.renewed(await this.describe(tx, migrated)));
+      : this.#adopt(catalog.copy.renewed(await this.describe(tx, migrated)), batch);
   }
 
-  async #readAll(sources: readonly SourceTable[]): Promise<Catalog> {
-    return this.#adopt(new CopyTables(sources, await this.describe(this.writing.tx, sources)));
+  async #readAll(sources: readonly SourceTable[], batch: Batch): Promise<Catalog> {
+    return this.#adopt(new CopyTables(sources, await this.describe(this.writing.tx, sources)), batch);
   }
 
-  async #adopt(copy: CopyTables): Promise<Catalog> {
+  async #adopt(copy: CopyTables, batch: Batch): Promise<Catalog> {
     const keys = await CopyKeys.read(this.writing.tx, copy.followed());
     const [obstacle] = keys.obstacles();
     if (obstacle !== undefined) throw refused(obstacle, []);
+    await checkRecords(this.writing, copy, batch);
     return (this.#catalog = this.memory.known = { copy, keys });
   }
 }
@@ -188,13 +209,8 @@ function withCure(error: unknown): unknown {
 
 /** The changes of each table that has some, parents first. Refuses keys that a table cannot keep. */
 function changesByTable(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
-  const byTable = new Map<Table, Change<SqlRow>[]>();
-  for (const change of withoutTables(batch, copy.leftOut).changes) {
-    const table = copy.tableOf(change);
-    const changes = byTable.get(table);
-    if (changes === undefined) byTable.set(table, [change]);
-    else changes.push(change);
-  }
+  copy.checkKeys(batch);
+  const byTable = copy.byTable(withoutTables(batch, copy.leftOut).changes);
   const changed = copy.tables.filter((table) => byTable.has(table));
   return new Map(changed.map((table) => [table, withExactKeys(table, byTable.get(table) ?? [])]));
 }

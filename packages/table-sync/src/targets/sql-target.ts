@@ -14,19 +14,26 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
-import { MORE_TIME, ON_SLOW, type RunCall } from '../run/synchronize.js';
+import { MORE_TIME, ON_SLOW, ON_WARNING, type RunCall } from '../run/synchronize.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
 import { type CopyCatalog, copyChecksums } from '../checksums/copy-checksums.js';
 import { COMPARE, type Comparable } from '../checksums/requests.js';
 import { markOwn } from '../checksums/wrappers.js';
+import { nameValue, type Written } from './value-search.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
 type SqlTarget = Required<Omit<SyncTarget<SqlRow>, 'states'> & Comparable>;
 
 /** The default deadline of a statement or a batch, in milliseconds. */
 export const TIMEOUT_MS = 30_000;
+
+/** A text that is kept beside the run's position. */
+interface Note {
+  read(): Promise<string | undefined>;
+  save(text: string): Promise<void>;
+}
 
 /** One transaction of a target. */
 export interface Writing {
@@ -36,8 +43,11 @@ export interface Writing {
   /** Whether the transaction repeats a batch for which {@link Writer.asksAgain} was true. */
   readonly isRepeated: boolean;
   readonly onSlow: RunCall[typeof ON_SLOW];
-  /** A text that is kept beside the run's position. */
-  readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
+  readonly onWarning: RunCall[typeof ON_WARNING];
+  /** The columns that convert their values. */
+  readonly note: Note;
+  /** The tables that the run has filled. A run without a position has none. */
+  readonly records: Note;
 }
 
 /** Writes the batches of one transaction. */
@@ -47,15 +57,18 @@ export interface Writer {
   end(): void;
   /** Whether a lone batch that met this error may still be stored in a slower way, by a second transaction. */
   asksAgain?(error: unknown): boolean;
+  /** The changes of the last batch, as they were given to the server. */
+  written(): Written;
   /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
   failed?(error: unknown): Error | undefined;
 }
 
 const hashOf = (name: string): string => createHash('sha256').update(name).digest('hex');
-/** The history, the note and the comparisons of a run have rows of their own, which earlier releases never read. No name has a control character. */
+/** The history, the note, the comparisons and the records of a run have rows of their own, which earlier releases never read. No name has a control character. */
 const historyName = (name: string): string => `\u0001${hashOf(name)}`;
 const noteName = (name: string): string => `\u0002${hashOf(name)}`;
 const comparisonsName = (name: string): string => `\u0003${hashOf(name)}`;
+const recordsName = (name: string): string => `\u0004${hashOf(name)}`;
 
 /** The names of all rows that a run has in `sync_position`. */
 export const rowsOfRun = (name: string): string[] => [
@@ -63,6 +76,7 @@ export const rowsOfRun = (name: string): string[] => [
   historyName(name),
   noteName(name),
   comparisonsName(name),
+  recordsName(name),
 ];
 
 /** A target that has a writer from `begin` for each transaction. */
@@ -184,13 +198,32 @@ export function sqlTarget(
           read: () => read(tx, noteName(name), ''),
           save: (text: string) => save(tx, noteName(name), text),
         };
-        writer = begin({ tx, isWhole, isRepeated, note, onSlow: call?.[ON_SLOW] });
+        const records = {
+          read: async () => (after === undefined ? undefined : read(tx, recordsName(name), '')),
+          save: (text: string) => save(tx, recordsName(name), text),
+        };
+        writer = begin({
+          tx,
+          isWhole,
+          isRepeated,
+          note,
+          records,
+          onSlow: call?.[ON_SLOW],
+          onWarning: call?.[ON_WARNING],
+        });
         return lone?.states !== undefined && lone.log === 'changes' && after !== undefined
           ? storeRound(tx, name, lone, after, writer)
           : storeAll(tx, name, batches, after, writer);
       }, options);
     } catch (error) {
-      if (writer?.asksAgain?.(error) !== true) return explainConstraint(writer?.failed?.(error) ?? error);
+      if (writer?.asksAgain?.(error) !== true) {
+        await nameValue(
+          error,
+          () => writer?.written() ?? [],
+          (work) => db.transaction((tx) => useExactText(tx).then(() => work(tx)), limits(call)),
+        );
+        return explainConstraint(writer?.failed?.(error) ?? error);
+      }
       const moreTime = call?.[MORE_TIME];
       return receive(name, batches, after, moreTime === undefined ? call : await moreTime(), true);
     }

@@ -1,4 +1,5 @@
 /** A new load of some tables or a round of states, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
+import { createHash } from 'node:crypto';
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
 import { bulkInsert } from '../tables/bulk-insert.js';
@@ -13,9 +14,11 @@ import { mergeStates, type RoundTable } from './merge-states.js';
 import { OwnCascades } from './own-cascades.js';
 import { type Copy, explained, loadRows, replayChanges } from './replay-log.js';
 import { isUnfitValue } from './refusals.js';
+import { nameStagedValue } from './refused-value.js';
 import { listOf } from '../tables/statements.js';
 import { insertRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
+import { createInMysql } from '../tables/temporary-tables.js';
 
 interface Staged {
   readonly scratch: Table;
@@ -33,18 +36,22 @@ const NAME_LENGTH = 12;
 const typesOf = ({ columns, key }: Table): string =>
   JSON.stringify([key.map(({ name }) => name), columns.map(({ name, type }) => [name, type])]);
 
-async function createScratch(
+/** Creates a temporary table for the rows of `table`. */
+export async function createScratch(
   tx: SqlConnection,
   table: Table,
   label: string,
-  index: 'primary key' | 'index',
+  index: 'primaryKey' | 'index',
 ): Promise<Table> {
+  // MySQL keeps a prepared statement, with the types of its parameters, for a new temporary table of the same name.
+  const types =
+    tx.dialect === 'mysql' ? ` ${createHash('sha256').update(typesOf(table)).digest('hex').slice(0, 8)}` : '';
   const scratch = table.scratch(
-    `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label})`,
+    `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label}${types})`,
   );
   const { path, columns, key } = scratch;
   if (tx.dialect === 'postgres') {
-    const isUnique = index === 'primary key';
+    const isUnique = index === 'primaryKey';
     const definitions = [
       ...columns.map(({ quoted, type }) => `${quoted} ${type}`),
       ...(isUnique && key.length > 0 ? [`primary key (${listOf(key)})`] : []),
@@ -52,12 +59,8 @@ async function createScratch(
     await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
     if (!isUnique) await tx.query(`create index on ${path} (${listOf(key)})`);
   } else {
-    // A rollback leaves the table on the pool's connection.
-    await tx.query(`drop temporary table if exists ${path}`);
-    const keys = key.length === 0 ? '' : `(${index} (${await indexedParts(tx, table)}))`;
-    await tx.query(
-      `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
-    );
+    const keys = key.length === 0 ? {} : { [index]: await indexedParts(tx, table) };
+    await createInMysql(tx, path, `${listOf(columns)} from ${table.path} limit 0`, keys);
   }
   return scratch;
 }
@@ -102,7 +105,7 @@ export class Staging {
   }
 
   async #include(tx: SqlConnection, copy: CopyTables, table: Table): Promise<Staged> {
-    const scratch = await createScratch(tx, table, `load ${this.staged.size}`, 'primary key');
+    const scratch = await createScratch(tx, table, `load ${this.staged.size}`, 'primaryKey');
     const { key, version } = scratch;
     const staged = {
       scratch,
@@ -186,7 +189,10 @@ export class Staging {
 
   /** Makes the copy's tables equal to the load, and ends it. Resolves with the tables that lacked rows. */
   async mergeInto(tx: SqlTransaction, copy: CopyTables): Promise<Table[]> {
-    const grown = await mergeLoad(tx, this.#loaded(copy), copy.tables);
+    const loaded = this.#loaded(copy);
+    const grown = await mergeLoad(tx, loaded, copy.tables).catch((error: unknown) =>
+      nameStagedValue(tx, loaded, error),
+    );
     await this.drop(tx);
     return grown;
   }
@@ -215,7 +221,9 @@ export class Staging {
       const columns = staged.hasRows === true ? one.columns : [];
       round.push({ ...one, columns, isWhole, deletions, isArchive: deletions === undefined });
     }
-    await mergeStates(tx, round, copy.tables, keys);
+    await mergeStates(tx, round, copy.tables, keys).catch((error: unknown) =>
+      nameStagedValue(tx, round, error),
+    );
     // PostgreSQL drops them at the commit.
     if (tx.dialect === 'mysql') await this.drop(tx);
   }
