@@ -43,8 +43,11 @@ export function comparedTexts(
     const copy = `${quoted}::text`;
     if (declared === type) return { source: copy, copy };
     if (kind === 'text') return { source: sent, copy };
-    if (isJudged && respellingOf(from, own) !== undefined)
-      return { source: unlessMisread(`convert_to(${sent}, 'UTF8')::text`), copy };
+    if (isJudged && respellingOf(from, own) !== undefined) {
+      const isHex = `${sent} collate "C" ~* ('^' || repeat(chr(92), 2) || 'x[0-9a-f]*$')`;
+      const bytes = `(case when ${isHex} then lower(${sent}) else convert_to(${sent}, 'UTF8')::text end)`;
+      return { source: unlessMisread(bytes), copy };
+    }
     return BUILT_IN.test(declared)
       ? { source: unlessMisread(`${sent}::${declared}::text`), copy }
       : undefined;

@@ -170,10 +170,7 @@ export async function findDifferences({
 function hashedColumn(a: Column, b: Column): Column {
   const hasBits = (one: Column): boolean =>
     familyOf(one) === 'bits' && (one.declared ?? one.type) !== 'bit(1)';
-  const isAmbiguous =
-    (hasBits(a) && isNumber(b)) ||
-    (isNumber(a) && hasBits(b)) ||
-    (familyOf(a) === 'text' && b.kind === 'bytes');
+  const isAmbiguous = (hasBits(a) && isNumber(b)) || (isNumber(a) && hasBits(b));
   if (!isAmbiguous) return a;
   const text = comparableSql(a);
   return {

@@ -22,13 +22,13 @@ function plainSpelling(a: Column, b: Column): (text: string) => string {
   if (b.type === 'numeric[]')
     return (text) => text.replace(/\d+\.\d+/g, (one) => comparableText('decimal', one));
   if (a.type === b.type && a.dialect === b.dialect && !isPadded(a)) return (text) => text;
-  if (b.kind === 'bytes') return (text) => (HEX.test(text) ? text : bytesOfText(text));
+  if (b.kind === 'bytes') return (text) => (HEX.test(text) ? text.toLowerCase() : bytesOfText(text));
   if (b.type === 'uuid') return (text) => text.toLowerCase().replace(/[{} -]/g, '');
   if (b.kind === 'boolean')
     return (text) => text.replace(/^(?:t|true|y|yes|on|1)$/i, '1').replace(/^(?:f|false|n|no|off|0)$/i, '0');
   if (hasDate(b))
     return (text) =>
-      comparableText('datetime', b.kind === 'date' ? text : inUtc(text))
+      comparableText('datetime', b.kind === 'date' ? text.replace(/(?<=:00)[+-][\d:]+$/, '') : inUtc(text))
         .replace('T', ' ')
         .replace(' 00:00:00', '')
         .replace(/[ :-]/g, '');

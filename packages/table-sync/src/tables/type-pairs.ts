@@ -28,6 +28,8 @@ const SHORT_YEAR = '^[1-9][0-9]?$';
 const RELATIVE_TIME = 'now|today|tomorrow|yesterday';
 const OFFSET = ':[0-9.]+ ?[+-](?!00(?!:?0?[1-9]))[0-9]';
 const NANOSECONDS = ':[0-9]+[.][0-9]{6}0*[1-9]';
+/** The limit of PostgreSQL's regular expressions. */
+const MAX_REPETITIONS = 255;
 
 /** The kind of a type, also for the bits and padded texts of PostgreSQL. A length makes no difference. */
 export function familyOf({ dialect, type }: ColumnType): Kind {
@@ -55,8 +57,7 @@ export function misreadingOf(from: ColumnType, to: ColumnType): Misreading | und
   if (familyOf(to) === 'bytes') return asBytes(from, to);
   if (familyOf(to) === 'bits' && to.dialect === 'postgres' && isNumber(from))
     return { pattern: '^1[01]+$', effect: 'take the digits for bits' };
-  if (isPadded(to) && familyOf(from) === 'text' && !isPadded(from))
-    return { pattern: ' $', effect: 'cut the spaces at the end' };
+  if (isPadded(to) && familyOf(from) === 'text' && !isPadded(from)) return asPadded(to);
   if (to.dialect === 'postgres') return undefined;
   if (/^(?:enum|set)\(/.test(to.type))
     return {
@@ -81,10 +82,20 @@ export function finderOf({ pattern, test }: Misreading): (text: string) => boole
 /** Spells the texts of the type `from` so that the type `to` reads the same value. Undefined if they need no other spelling. */
 export function respellingOf(from: ColumnType, to: ColumnType): ((text: string) => string) | undefined {
   if (familyOf(to) === 'bytes' && to.dialect === 'postgres' && familyOf(from) !== 'bytes')
-    return (text) => (text.includes('\\') || text.includes('\0') ? bytesOfText(text) : text);
+    return (text) =>
+      (text.includes('\\') || text.includes('\0')) && !HEX.test(text) ? bytesOfText(text) : text;
   if (familyOf(to) === 'bits' && to.dialect === 'mysql' && isNumber(from))
     return (text) => (/^\d+$/.test(text) ? BigInt(text).toString(2) : text);
   return undefined;
+}
+
+/** PostgreSQL returns a text that fills its `char(n)` as it was. MySQL cuts the spaces of every text. */
+function asPadded(to: ColumnType): Misreading {
+  const length = Number(/^character\((\d+)\)$/.exec(to.declared ?? '')?.[1] ?? Infinity);
+  return {
+    pattern: length <= MAX_REPETITIONS ? ` $(?<!^.{${length}})` : ' $',
+    effect: 'cut the spaces at the end',
+  };
 }
 
 function asNumber(from: ColumnType, to: ColumnType): Misreading | undefined {
@@ -97,7 +108,7 @@ function asNumber(from: ColumnType, to: ColumnType): Misreading | undefined {
   const patterns = [NUMBER_WITH_PREFIX, ...(isYear ? [SHORT_YEAR] : [])];
   // MySQL's `boolean` is a `tinyint`.
   if (to.dialect === 'mysql' && familyOf(to) === 'integer')
-    patterns.push('[0-9]e', ...(to.type.startsWith('tinyint') ? [] : ['^[tf]']));
+    patterns.push('[0-9]e', ...(to.type.startsWith('tinyint') ? [] : ['^[tf]$']));
   return { pattern: patterns.join('|'), effect: 'store a number that reads differently' };
 }
 
@@ -108,8 +119,9 @@ function asTime(from: ColumnType, to: ColumnType): Misreading | undefined {
   if (family === 'time') return { pattern: ANY, effect: 'take the time for a date' };
   if (isNumber(from))
     return own === 'time' ? undefined : { pattern: '^(?![0-9]{8})', effect: 'make up a date' };
-  const keepsOffset = own === 'instant' || (own === 'datetime' && to.dialect === 'mysql');
-  const patterns = [RELATIVE_TIME, NANOSECONDS, ...(keepsOffset ? [] : [OFFSET])];
+  // MySQL's `datetime` gets the time in UTC, and PostgreSQL's `date` the day that the text names.
+  const takesOffset = own === 'instant' || own === (to.dialect === 'mysql' ? 'datetime' : 'date');
+  const patterns = [RELATIVE_TIME, NANOSECONDS, ...(takesOffset ? [] : [OFFSET])];
   if (own === 'time') patterns.push('^[0-9]{4}-[0-9]');
   return { pattern: patterns.join('|'), effect: 'store another time' };
 }
@@ -149,9 +161,12 @@ function asBytes(from: ColumnType, to: ColumnType): Misreading | undefined {
     return width === 0
       ? undefined
       : { test: (text) => text.length < 2 + 2 * width, effect: 'add zeros at the end' };
-  // A text that spells bytes may stand for them, or for itself.
+  // A text that spells bytes stands for them. A log stores bytes in a text column in that way.
   return {
-    test: (text) => HEX.test(text) || (width > 0 && Buffer.byteLength(text) < width),
+    test: (text) =>
+      HEX.test(text)
+        ? text.length % 2 === 1 || text.length < 2 + 2 * width
+        : width > 0 && Buffer.byteLength(text) < width,
     effect: 'store other bytes than those of the text',
   };
 }

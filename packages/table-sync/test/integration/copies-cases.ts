@@ -64,15 +64,19 @@ export const FITTING: readonly Pair[] = [
   ['bit(8)', `b'00000001'`, 'int', '1'],
   ['bigint', '10', '- | bit(8)', '10'],
   ['text', `'true'`, 'boolean', 'true | 1'],
+  ['text', `'false'`, '- | smallint', '0'],
   ['text', `'00000101'`, 'bit(8)', '00000101 | 5'],
   // Texts.
   ['varchar(40)', `'${UUID.toUpperCase()}'`, 'uuid | -', UUID],
   ['text', `'ab'`, 'char(4)', 'ab'],
   ['char(4)', `'ab'`, 'char(6)', 'ab'],
+  ['varchar(4)', `'ab  '`, 'char(4) | -', 'ab'],
   ['text', `'sad'`, `mood | enum('glad', 'sad')`, 'sad'],
   ['int', '2', `- | enum('2', '1')`, '2'],
   ['text', `'Grüße'`, 'bytea | blob', hex('Grüße')],
   ['text', `'C:\\\\dir\\101'`, 'bytea | blob', hex('C:\\\\dir\\101')],
+  ['text', `'\\x41FF'`, 'bytea | blob', '41ff'],
+  ['text', `'\\x41ff'`, '- | binary(2)', '41ff'],
   ['json', `'{"a": 2, "b": 0.1}'`, 'jsonb | json', '{"a": 2, "b": 0.1}'],
   // Times.
   [
@@ -86,6 +90,7 @@ export const FITTING: readonly Pair[] = [
   ['timestamp | datetime', `'2024-01-02 00:00:00'`, 'date', '2024-01-02'],
   ['time', `'12:00:01'`, 'interval | time', '12:00:01'],
   ['text', `'2024-01-02T05:04:05+02:00'`, 'timestamptz | datetime', `${MOMENT}+00 | ${MOMENT}`],
+  ['text', `'2024-01-02T00:00:00+02:00'`, 'date | -', '2024-01-02'],
   ['int', '20240102', 'date', '2024-01-02'],
 ];
 
@@ -103,7 +108,8 @@ export const CHANGING: readonly Pair[] = [
   ['bigint', '10', 'bit(2) | -'],
   ['int', '24', '- | year'],
   ['int', '2', `- | enum('glad', 'sad')`],
-  ['text', `'\\x41'`, 'bytea | blob'],
+  ['text', `'\\x414'`, 'bytea | blob'],
+  ['text', `'\\x41'`, '- | binary(2)'],
   ['bytea | varbinary(9)', `'ab'`, '- | binary(4)'],
   ['text', `'ab '`, 'char(4)'],
   ['text', `'abc  '`, 'varchar(3)'],

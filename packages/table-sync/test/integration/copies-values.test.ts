@@ -430,7 +430,7 @@ describe.each(PAIRS_OF_SERVERS)('a comparison from $from to $to', (member) => {
       ['text', `'007'`, 'float8 | double', '7'],
       ['bit(3)', `b'101'`, 'int', '101'],
       ['int', '10', 'bit(2)', `b'10'`],
-      ['text', `'\\x41'`, 'bytea | blob', `'A'`],
+      ['text', `'\\x41'`, 'bytea | blob', `'B'`],
     ] as const;
     for (const [at, { type, literal, copyType, text }] of pairsOf(member, stored).entries()) {
       await create(ends, `t${at}`, `v ${type}`, `v ${copyType}`);
