@@ -45,7 +45,11 @@ export async function checkRecords(writing: Writing, copy: CopyTables, batch: Ba
   const recreated = kept.filter(
     (table) => ![undefined, table.layout.created].includes(before.get(copy.idOf(table))?.created),
   );
-  askAgain(copy, await unfilled(tx, recreated, batch), 'the table was created again in the copy');
+  const reason =
+    tx.dialect === 'mysql'
+      ? 'the table is empty, and was altered or created again in the copy'
+      : 'the table was created again in the copy';
+  askAgain(copy, await unfilled(tx, recreated, batch), reason);
   await checkConversions(writing, copy, batch);
 
   const now = new Map(copy.sources.map(({ id }) => [id, before.get(id)]));

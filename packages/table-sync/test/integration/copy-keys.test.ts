@@ -144,6 +144,18 @@ describe.each(MEMBERS)('$name', (one) => {
       expect([reports, await lines(ends.copy)]).toEqual([[], ['1 own', '2 Bob', '3 Cy', '4 Di']]);
     });
 
+  if (follows && isLog && one.to === 'mysql')
+    it('says that an empty table may only have been altered', async () => {
+      const ends = await create(one, member('id'));
+      const { carry, reports } = copyBy(one, ends, ['member']);
+      await carry('delete from member');
+      await nextSecond(ends.copy);
+      await ends.copy.sql('alter table member force');
+      expect(await carry(ROWS)).toBeUndefined();
+      await expect.poll(() => lines(ends.copy), { interval: 20 }).toEqual(STORED);
+      expect(reports).toEqual([expect.stringMatching(/COPY_OUTDATED.*is empty, and was altered or/)]);
+    });
+
   if (path === 'reload' && one.to === 'mysql')
     it('merges into tables whose dates default to zeros, on a server that requires primary keys', async () => {
       const post = `create table post (id int primary key, place int not null unique, parent int, after int)`;
