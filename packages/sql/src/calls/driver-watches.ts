@@ -104,7 +104,7 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): object | 
     const query = receiver as PostgresQuery;
     const watch = findWatch(query.handler);
     if (!query.executed)
-      noteHandleStatement(query.handler, query.handler, 'postgres', query.strings[0] ?? '');
+      noteHandleStatement(query.handler, query.handler, 'postgres', query.strings.join(' '));
     // The first call of a transaction may begin after the driver's rollback.
     const matters = watch !== undefined || query.strings[0] === 'rollback' || isRollingBack(query.handler);
     if (query.executed || !matters) return proceed();

@@ -10,6 +10,13 @@ interface DrizzleHandle {
   readonly nestedIndex?: number;
 }
 
+/** A statement of Drizzle has chunks. A chunk of text has a `value`, and a parameter also has an `encoder`. */
+interface DrizzleFragment {
+  readonly queryChunks?: unknown;
+  readonly value?: unknown;
+  readonly encoder?: unknown;
+}
+
 /** Wraps `execute` of the class, because a transaction may roll back before we see its handle. */
 export function watchRollbacks(tx: object, dialect: ServerDialect): void {
   if (!isObject((tx as DrizzleHandle).session)) return;
@@ -19,7 +26,7 @@ export function watchRollbacks(tx: object, dialect: ServerDialect): void {
   intercept(owner, 'execute', (proceed, [query], receiver) => {
     const { session, _: handle } = Object(receiver) as DrizzleHandle;
     if (isObject(session) && isObject(handle))
-      noteHandleStatement(session, handle, dialect, firstText(query));
+      noteHandleStatement(session, handle, dialect, typeof query === 'string' ? query : textOf(query));
     return proceed();
   });
 }
@@ -34,12 +41,11 @@ export function hasRolledBack(tx: object): boolean {
   return ended !== undefined && (ended === handle || nestedIndex > 0);
 }
 
-/** The text of a statement up to its first parameter. */
-function firstText(query: unknown): string {
-  if (typeof query === 'string') return query;
-  const { queryChunks } = Object(query) as { readonly queryChunks?: readonly ({ value?: unknown } | null)[] };
-  const parts = queryChunks?.[0]?.value;
-  return Array.isArray(parts) && typeof parts[0] === 'string' ? parts[0] : '';
+/** The text of a statement, which may be made of fragments. Parameters and names are left out. */
+function textOf(fragment: unknown): string {
+  const { queryChunks, value, encoder } = Object(fragment) as DrizzleFragment;
+  if (Array.isArray(queryChunks)) return queryChunks.map(textOf).join('');
+  return Array.isArray(value) && encoder === undefined ? value.join('') : '';
 }
 
 function isObject(value: unknown): value is object {

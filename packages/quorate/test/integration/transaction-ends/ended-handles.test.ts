@@ -6,6 +6,7 @@ import { drizzle as drizzleOnPg } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import { createConnection } from 'mysql2/promise';
 import pg from 'pg';
+import type { TransactionSql } from 'postgres-3';
 import { createInbox } from 'quorate/outbox';
 import type { SqlTransaction } from 'quorate/sql';
 import { drizzleTransaction } from 'quorate/sql/drizzle';
@@ -129,6 +130,20 @@ describe.each(Object.entries(shops))('on %s', (_, { url, clients, takeTopics }) 
       expect(await takeTopics()).toEqual(['kept']);
     });
 
+    test('a handle of Drizzle whose rollback to a savepoint and begin are made of fragments', async () => {
+      await drizzle.transaction(async (given) => {
+        const [handle, tx] = [given as DrizzleTx, drizzle.wrap(given)];
+        await handle.execute(sql`rollback`);
+        await handle.execute(sql`${sql.raw('begin')}`);
+        await publish(tx, 'kept');
+        await handle.execute(sql`savepoint mine`);
+        await publish(tx, 'undone');
+        await handle.execute(sql`rollback`.append(sql` to savepoint mine`));
+        await publish(tx, 'kept');
+      });
+      expect(await takeTopics()).toEqual(['kept', 'kept']);
+    });
+
     test('one wrapper for all transactions of Drizzle on a single connection', async () => {
       const db = await drizzleOnOneConnection(url);
       let tx!: SqlTransaction;
@@ -168,7 +183,19 @@ describe.each(Object.entries(shops))('on %s', (_, { url, clients, takeTopics }) 
 });
 
 describe('what still works', () => {
-  const { url, takeTopics } = shops.PostgreSQL;
+  const { url, clients, takeTopics } = shops.PostgreSQL;
+
+  test('a handle of postgres 3 whose rollback to a savepoint is made of fragments', async () => {
+    const { transaction, wrap } = named(clients, 'postgres 3');
+    await transaction(async (handle) => {
+      const send = handle as TransactionSql;
+      await send`savepoint mine`;
+      await publish(wrap(handle), 'undone');
+      await send`rollback${send` to savepoint mine`}`;
+      await publish(wrap(handle), 'kept');
+    });
+    expect(await takeTopics()).toEqual(['kept']);
+  });
 
   test('the outer transaction of Drizzle under a harness that turns the inner one into a savepoint', async () => {
     const db = await drizzleOnOneConnection(url);
