@@ -120,6 +120,20 @@ describe('isLastAttempt', () => {
   });
 });
 
+describe('createdAt', () => {
+  it('is an ordinary member, which a function can copy or overwrite with its own', async () => {
+    const seen: unknown[] = [];
+    const task = defineTask('mail', (order: { createdAt: string }, context) => {
+      seen.push({ ...context }.createdAt === context.createdAt, Object.assign(context, order).createdAt);
+    });
+    const { client, start, after } = fleet(task);
+    start();
+    await client.begin(task, { id: 'it', input: { createdAt: 'yesterday' } });
+    await after(2_000);
+    expect(seen).toEqual([true, 'yesterday']);
+  });
+});
+
 describe('a takeover', () => {
   it.each(['task', 'saga'] as const)(
     'of a %s is published once by each new worker, and is no error',
@@ -191,6 +205,22 @@ describe('the table for users of other queues', () => {
     world.start();
     await world.runtime.advance(60_000);
     expect([most, ended]).toEqual([2, 8]);
+  });
+
+  it('has a retention by count, which neither counts nor deletes waiting tasks', async () => {
+    const task = defineTask('mail', OUTCOMES.error, { maxAttempts: 1 });
+    const { client, start, runtime } = fleet(task);
+    const tasks = taskClient(client, task);
+    start();
+    await tasks.beginMany(Array.from({ length: 9 }, (_, input) => ({ input })));
+    await runtime.advance(10_000);
+    await tasks.begin({ input: 9, delayMs: HOUR_MS });
+    const filter = { status: 'failed', order: 'newest', limit: 3 } as const;
+    const kept = await tasks.list(filter);
+    const after = kept.at(-1)?.position ?? expect.unreachable();
+    for (let older; (older = await tasks.list({ ...filter, after })).length > 0;)
+      await tasks.delete({ ids: older.map(({ id }) => id) });
+    expect([kept.length, await tasks.list(filter), await tasks.count()]).toEqual([3, kept, 4]);
   });
 
   it('has a task that does not run again after a crash', async () => {

@@ -138,6 +138,8 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
   const step: FunctionStepOptions<unknown, unknown> = {
     run(context) {
       const { gid, branch, op, attempt, progress, outputs, input } = context;
+      // The worker of an earlier release adds neither.
+      const ofWorker = context as Pick<TaskContext, 'isLastAttempt' | 'createdAt'>;
       // A spread would make the caller and the signal, which most tasks never read.
       return run(input as Input, {
         id: gid,
@@ -145,16 +147,14 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
         branch,
         op,
         attempt,
-        isLastAttempt: (context as Pick<TaskContext, 'isLastAttempt'>).isLastAttempt ?? false,
+        isLastAttempt: ofWorker.isLastAttempt ?? false,
+        createdAt: ofWorker.createdAt ?? new Date(context.caller?.begunMs ?? NaN),
         progress,
         outputs,
         input,
         setProgress: (value) => setProgress(context, value),
         get caller() {
           return (context as Required<typeof context>).caller;
-        },
-        get createdAt() {
-          return new Date(context.caller?.begunMs ?? NaN);
         },
         get signal() {
           return context.signal;
