@@ -8,8 +8,8 @@
  *
  * Transactions may name their user, such as a topic. One user leaves a place for the others, unless there are only one or two.
  *
- * A direct call, such as `atomic`, must not wait behind a backlog of handlers. While no such call has a place, one goes first, and it
- * takes the last connection if the other transactions have stalled.
+ * A direct call, such as `atomic`, must not wait behind a backlog of handlers. While no such call has a place, one goes first. A direct
+ * call takes the last connection if the other transactions have stalled.
  *
  * The connections that Quorate keeps for good do not count towards the pool's size. For those of the application, see `pool-admission.ts`.
  *
@@ -122,6 +122,8 @@ class Places {
   #jam: Timer | undefined;
   /** The monotonic time at which a transaction that is no direct call last took or left a place. */
   #movedMs = 0;
+  /** The same for all transactions. */
+  #anyMovedMs = 0;
   #stall: Timer | undefined;
 
   constructor(poolSize: () => number | undefined, runtime: Runtime) {
@@ -192,9 +194,13 @@ class Places {
     this.#stall = undefined;
     const nested = [...this.#nested].find(({ user }) => user === DIRECT);
     const [first] = nested === undefined ? this.#direct : [nested];
-    if (first === undefined || this.#taken >= size || (this.#takenBy.get(DIRECT) ?? 0) > 0) return;
-    const stallMs = nested === undefined ? STALL_MS : NESTED_STALL_MS;
-    const leftMs = this.#taken < usual ? 0 : this.#movedMs + stallMs - this.#runtime.monotonic();
+    const isBesideOthers = (this.#takenBy.get(DIRECT) ?? 0) > 0;
+    if (first === undefined || this.#taken >= size || (isBesideOthers && this.#taken < usual)) return;
+    // The other direct calls may be branches of its own transaction, which wait for it.
+    const dueMs = isBesideOthers
+      ? this.#anyMovedMs + STALL_MS
+      : this.#movedMs + (nested === undefined ? STALL_MS : NESTED_STALL_MS);
+    const leftMs = this.#taken < usual ? 0 : dueMs - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
     else this.#give(first, nested === undefined ? this.#outer : this.#nested);
   }
@@ -215,7 +221,8 @@ class Places {
 
   #count({ user }: Waiter, change: number): void {
     this.#taken += change;
-    if (user !== DIRECT) this.#movedMs = this.#runtime.monotonic();
+    this.#anyMovedMs = this.#runtime.monotonic();
+    if (user !== DIRECT) this.#movedMs = this.#anyMovedMs;
     if (user !== undefined) this.#takenBy.set(user, (this.#takenBy.get(user) ?? 0) + change);
   }
 

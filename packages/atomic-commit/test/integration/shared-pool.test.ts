@@ -79,3 +79,8 @@ it('handlers that leave two connections can each have two branches on their pool
   };
   expect(await Promise.all(times(3, () => workTransaction(db, workLimits(60_000), work)))).toEqual([1, 1, 1]);
 });
+
+it('the branches of one transaction may take all connections of their pool', async () => {
+  const db = poolOf(3);
+  expect(await atomicOn(db, db, db)()).toBe(1);
+});
