@@ -17,28 +17,54 @@ interface DrizzleFragment {
   readonly encoder?: unknown;
 }
 
-/** Wraps `execute` of the class, because a transaction may roll back before we see its handle. */
+/** The outermost handle around each nested one whose beginning was seen. */
+const outermostOf = /* @__PURE__ */ new WeakMap<object, object>();
+/** The outermost handle of a running call of `transaction`, in which the nested handle sends its first statement at once. */
+let nesting: object | undefined;
+
+/** Wraps methods of the class, because a transaction may roll back before we see its handle. */
 export function watchRollbacks(tx: object, dialect: ServerDialect): void {
   if (!isObject((tx as DrizzleHandle).session)) return;
-  let owner = Reflect.getPrototypeOf(realClient(tx, 'execute'));
-  while (owner !== null && !Object.hasOwn(owner, 'execute')) owner = Reflect.getPrototypeOf(owner);
-  if (owner === null) return;
-  intercept(owner, 'execute', (proceed, [query], receiver) => {
+  const [executes, nests] = [ownerOf(tx, 'execute'), ownerOf(tx, 'transaction')];
+  if (executes === null || nests === null) return;
+  intercept(executes, 'execute', (proceed, [query], receiver) => {
     const { session, _: handle } = Object(receiver) as DrizzleHandle;
-    if (isObject(session) && isObject(handle))
+    if (isObject(session) && isObject(handle)) {
+      if (nesting !== undefined) outermostOf.set(handle, nesting);
       noteHandleStatement(session, handle, dialect, typeof query === 'string' ? query : textOf(query));
+    }
     return proceed();
+  });
+  intercept(nests, 'transaction', (proceed, _, receiver) => {
+    nesting = outermost(Object(receiver) as DrizzleHandle);
+    try {
+      return proceed();
+    } finally {
+      nesting = undefined;
+    }
   });
 }
 
 /** Says whether the transaction of `tx` has rolled back. A rollback to a savepoint does not count. */
 export function hasRolledBack(tx: object): boolean {
-  const { session, _: handle, nestedIndex } = tx as DrizzleHandle;
+  const { session, nestedIndex } = tx as DrizzleHandle;
   // Between transactions, a proxy may stand for the database itself, which has no index.
   if (!isObject(session) || nestedIndex === undefined) return false;
   const ended = rolledBackHandle(session);
   // Under a test harness that nests the transactions of one session, the outer one is still open.
-  return ended !== undefined && (ended === handle || nestedIndex > 0);
+  return ended !== undefined && ended === (outermost(tx) ?? ended);
+}
+
+function outermost({ _: handle, nestedIndex }: DrizzleHandle): object | undefined {
+  if (!isObject(handle)) return undefined;
+  return nestedIndex === 0 ? handle : outermostOf.get(handle);
+}
+
+/** The prototype that defines a method of a handle. */
+function ownerOf(tx: object, method: string): object | null {
+  let owner = Reflect.getPrototypeOf(realClient(tx, 'execute'));
+  while (owner !== null && !Object.hasOwn(owner, method)) owner = Reflect.getPrototypeOf(owner);
+  return owner;
 }
 
 /** The text of a statement, which may be made of fragments. Parameters and names are left out. */

@@ -212,8 +212,9 @@ describe('what still works', () => {
       });
       await rollsBack(db.transaction(() => Promise.reject(SOLD_OUT)));
       await publish(tx, 'kept');
+      await outer.transaction((inner) => publish(drizzleTransaction(inner), 'nested'));
     });
-    expect(await takeTopics()).toEqual(['kept']);
+    expect(await takeTopics()).toEqual(['kept', 'nested']);
   });
 });
 
