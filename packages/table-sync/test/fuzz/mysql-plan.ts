@@ -81,6 +81,6 @@ export function needsCleaning({ groups, copy }: Plan): boolean {
   const types = groups.flatMap(({ tables }) =>
     tables.flatMap(({ columns }) => columns.map(({ type }) => type)),
   );
-  if (copy === 'mysql' && types.some(({ keepsNul }) => keepsNul === true)) return false;
+  if (copy !== 'postgres' && types.some(({ keepsNul }) => keepsNul === true)) return false;
   return types.some((type) => type.needsCleaning === true);
 }
