@@ -29,6 +29,8 @@ const ON_SERVERS = {
   'statement-texts': 'npm test -- test/integration/statement-texts.test.ts',
   behaviour:
     'npm run check:behaviour -- --workers 2 examples brokers test/integration/snippets.test.ts test/integration/statement-texts.test.ts',
+  'behaviour/drills':
+    'npm run check:behaviour -- --workers 2 test/procedures packages/table-sync/test/integration/mysql-source-outages.test.ts',
   'kafka/tests': 'npm run test:kafka',
   'installs/examples': 'npm run test:installs -- examples',
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
