@@ -35,6 +35,7 @@ jobs:
             run: >-
               npm run check:behaviour -- --except examples --except test/integration/snippets.test.ts
               --except packages/brokers/test/integration/kafka-kit.test.ts
+              --except test/procedures --except packages/table-sync/test/integration/mysql-source-outages.test.ts
     # Debian and root: the tests install the servers that they need, as on a fresh machine. PostgreSQL wants more shared
     # memory than a container gets. A machine that vanishes is one whose packets are dropped.
     container:

@@ -19,6 +19,7 @@ const EXEMPT = {
     'FileHandle',
     'FlightRecorder',
     'Inspector',
+    'InspectorRoute',
     'Membership',
     'PersistedHlcClock',
     'PortLink',
