@@ -1,5 +1,5 @@
 /**
- * What happens to a value when the copy's column has another type than the source's. Pure.
+ * Finds the values that change when the copy's column has another type than the source's. Pure.
  *
  * A value travels as text, and the copy's server reads that text by its own type: `01067` as the number 1067, and the bits `101`
  * as a hundred and one. Most pairs of types have no such text, and cost nothing.

@@ -1,4 +1,4 @@
-/** What a run remembers of the tables that it has filled, to notice one that no longer has the rows which the position claims. */
+/** A run's records of the tables that it has filled. They reveal a table that no longer has the rows which the position claims. */
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import type { ChangeBatch } from '../contract.js';
 import { CopyDiffersError } from '../errors.js';
