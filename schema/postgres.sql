@@ -1350,6 +1350,46 @@ begin
 end
 $function$;
 
+-- Written by migration 4 of quorate_lock.
+CREATE OR REPLACE FUNCTION quorate_lock_take_one(hex text, least_fence bigint, head text, lease_ms bigint, tail text)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  present bigint := ('x' || left(pg_walfile_name(case when not pg_is_in_recovery() then '0/1'::pg_lsn end), 8))::bit(32)::bigint;
+  at_ms double precision := date_part('epoch', clock_timestamp()) * 1000;
+  answer text;
+begin
+  -- Most locks have a row already, which nobody holds.
+  update quorate_lock l
+  set fence = greatest(free.fence, f.fence) + 1,
+    state = head || (ceil(at_ms)::bigint + lease_ms)::text || ',' || (greatest(free.fence, f.fence) + 1)::text || tail,
+    changed_at = clock_timestamp()
+  from quorate_lock_floor f,
+    lateral (
+      select ctid, fence from quorate_lock
+      where key = decode(hex, 'hex') and state = '' and greatest(fence, f.fence) >= least_fence
+        and present = (select fence from quorate_lock where key = '')
+      for update skip locked
+    ) free
+  where f.id = 1 and l.ctid = free.ctid
+  returning json_build_array(free.fence, '', f.fence, at_ms, l.state, present, present) into answer;
+  if found then
+    return answer;
+  end if;
+
+  return (
+    select json_build_array(t.fence, t.state, t.floor, t.now_ms, t.taken, present, recorded)
+    from (select (select fence from quorate_lock where key = '') as recorded offset 0) timeline,
+      quorate_lock_take(hex, case when present <> recorded then null else least_fence::text end, head, lease_ms::text, tail) t
+  );
+end
+$function$;
+
 -- Written by migration 12 of quorate_tcc_saga.
 CREATE OR REPLACE FUNCTION saga_instance_claim(text, text[], integer[], integer, double precision, boolean, smallint[], double precision[], text)
  RETURNS TABLE(rank integer, id text, definition text, version integer, shape text, status text, reason text, input text, state text, fence bigint, attempts integer, mail_count integer, queued smallint, server text, mail text, created_ms double precision, pruned_ms double precision, now_ms double precision, remaining_ms double precision)
@@ -1408,6 +1448,103 @@ returning array_position((select ids from due), s.id) as rank,
     (select until_ms from saga_instance_deleted deleted where deleted.definition = s.definition))::float8 as pruned_ms,
   date_part('epoch', clock_timestamp()) * 1000 as now_ms,
   date_part('epoch', s.deadline_at - clock_timestamp()) * 1000 as remaining_ms;
+end
+$function$;
+
+-- Written by migration 17 of quorate_tcc_saga.
+CREATE OR REPLACE FUNCTION saga_instance_refill(worker text, names text[], versions integer[], spare integer, lease_ms double precision, backdated_ms bigint, priorities smallint[], starts_ms double precision[], ids text[], fences bigint[], states text, known_states text, known_server text)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  server text := extract(epoch from pg_postmaster_start_time())::text;
+  stored bigint[];
+  wanted integer;
+  due text[];
+begin
+  with completed as (
+    update saga_instance s
+    set status = 'completed', reason = null, state = u.state::json, error = null, attempts = 1, next_run_at = clock_timestamp(),
+      lease_owner = null, ended_at = clock_timestamp()
+    from unnest(ids, fences, string_to_array(states, chr(10)), string_to_array(known_states, chr(10)))
+        with ordinality as u (id, fence, state, known_state, at),
+      lateral (
+        select h.ctid from saga_instance h
+        -- The coalesce leaves only the primary key to the planner.
+        where h.id = u.id and coalesce(
+          h.fence = u.fence and h.ended_at is null and h.lease_owner = worker and known_server = server
+          and h.status = 'running' and h.state::text = u.known_state
+          and (h.mail_count = 0 or strpos(h.mail, '"cancel"') = 0),
+          false
+        )
+        for no key update skip locked
+      ) held
+    where s.ctid = held.ctid
+    returning u.at
+  )
+  select array(select at from completed) into stored;
+  return next array_to_string(stored, ',');
+
+  wanted := cardinality(stored) - spare;
+  if wanted <= 0 then
+    return;
+  end if;
+  due := array(
+    select first.id
+    from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
+      lateral (
+        select lane.id
+        from unnest(names, versions, priorities, starts_ms) as w (definition, version, priority, from_ms),
+          lateral (
+            select s.id, s.next_run_at
+            from saga_instance s
+            where coalesce(s.ended_at is null, true)
+              and s.definition = w.definition and s.version = w.version and s.priority = w.priority
+              and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
+            order by s.next_run_at
+            limit wanted
+            for update skip locked
+          ) lane
+        where w.priority = p.priority and (p.priority = 2 or w.definition not in (select definition from saga_instance_paused))
+        order by lane.next_run_at
+        limit wanted
+      ) first
+    -- A poll makes the claim while a note extends a lease, or after a row was backdated.
+    where not exists (
+      select from saga_instance_worker
+      where owner in ('note leases', 'note backdated') and (owner = 'note leases' or expires_at <> backdated_ms)
+        and expires_at > (date_part('epoch', statement_timestamp()) * 1000)::bigint
+    )
+    limit wanted
+  );
+
+  return query
+  update saga_instance s
+  set lease_owner = worker,
+    fence = s.fence + 1,
+    attempts = s.attempts + 1,
+    nudged = 0,
+    next_run_at = clock_timestamp() + lease_ms * interval '1 millisecond',
+    deadline_at = coalesce(s.deadline_at, clock_timestamp() + s.deadline_ms * interval '1 millisecond')
+  where s.id = any (due)
+  returning json_build_array(
+    array_position(due, s.id), s.id, s.definition, s.version, s.shape, s.status, s.reason, s.state::text, s.fence, s.attempts,
+    s.mail_count, s.queued, server,
+    -- See `SHORT_MAIL_BYTES`.
+    case when s.shape = '' or octet_length(s.mail) <= 4096 then s.mail else '' end,
+    (extract(epoch from s.created_at) * 1000)::float8,
+    greatest(
+      (select max(until_ms) from saga_instance_pruned),
+      (select until_ms from saga_instance_deleted deleted where deleted.definition = s.definition)
+    )::float8,
+    date_part('epoch', clock_timestamp()) * 1000,
+    date_part('epoch', s.deadline_at - clock_timestamp()) * 1000
+  )::text || chr(10) || s.input::text;
 end
 $function$;
 

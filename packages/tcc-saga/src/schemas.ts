@@ -112,6 +112,11 @@ export const tccSagaSchema: MigrationSet = {
       name: 'index of the lines by due time',
       sql: { postgres: sql['saga-16.postgres'], mysql: sql['saga-16.mysql'], sqlite: sql['saga-16.sqlite'] },
     },
+    {
+      id: 17,
+      name: 'ends and claims in one function',
+      sql: { postgres: sql['saga-17.postgres'], mysql: 'do 0', sqlite: 'select 1' },
+    },
   ],
 };
 

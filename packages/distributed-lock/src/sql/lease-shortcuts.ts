@@ -36,6 +36,12 @@ export interface Shortcuts {
   readonly free: (held: Free) => Promise<boolean>;
 }
 
+/** A row of `quorate_lock_take`, with the timelines. */
+type TakeRow = Found & { readonly taken: string | null };
+
+/** Makes a single claim from the parameters of `quorate_lock_take`. Resolves with undefined if its function is unavailable. */
+type TakeAlone = (values: readonly string[]) => Promise<TakeRow[] | undefined>;
+
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
 /** Whether nobody waits for the answer any more. */
@@ -51,11 +57,12 @@ export function shortcutsOn(db: SqlConnection, timeline: TimelineReader | undefi
     taken: undefined,
   });
   if (timeline !== undefined) {
-    const ifMigrated = optionalRoutine();
+    const [ifMigrated, ifHasTakeOne] = [optionalRoutine(), optionalRoutine()];
+    const takeAlone: TakeAlone = (values) => ifHasTakeOne(() => takeOne(db, values));
     return {
       take: coalesce(
         async (claims: readonly Take[]) =>
-          (await ifMigrated(() => takeAll(timeline, claims))) ?? Promise.all(claims.map(onlyRead)),
+          (await ifMigrated(() => takeAll(timeline, claims, takeAlone))) ?? Promise.all(claims.map(onlyRead)),
         BATCHES,
       ),
       free: coalesce(
@@ -74,21 +81,27 @@ export function shortcutsOn(db: SqlConnection, timeline: TimelineReader | undefi
   };
 }
 
-async function takeAll(timeline: TimelineReader, claims: readonly Take[]): Promise<Taken[]> {
+async function takeAll(
+  timeline: TimelineReader,
+  claims: readonly Take[],
+  takeAlone: TakeAlone,
+): Promise<Taken[]> {
   const parts = claims.map(({ request }) => soleHolderParts(request));
-  const rows = await timeline.read<Found & { taken: string | null }>(
+  const values = [
+    claims.map(({ request }) => hexOf(request.key)),
+    // No fence is high enough for a caller that has given up.
+    claims.map(({ leastFence, call }) => (isGivenUp(call) ? Number.MAX_SAFE_INTEGER : leastFence)),
+    parts.map(([start]) => start),
+    claims.map(({ request }) => Math.ceil(request.leaseMs)),
+    parts.map(([, end]) => end),
+  ].map(lines);
+  const rows = await timeline.read<TakeRow>(
     'claim',
     // Without the least fences, the function grants nothing.
     `select fence, state, floor, now_ms, taken, present, recorded
       from timeline, quorate_lock_take($1, case when present <> recorded then null else $2::text end, $3, $4, $5) order by n`,
-    [
-      claims.map(({ request }) => hexOf(request.key)),
-      // No fence is high enough for a caller that has given up.
-      claims.map(({ leastFence, call }) => (isGivenUp(call) ? Number.MAX_SAFE_INTEGER : leastFence)),
-      parts.map(([start]) => start),
-      claims.map(({ request }) => Math.ceil(request.leaseMs)),
-      parts.map(([, end]) => end),
-    ].map(lines),
+    values,
+    claims.length === 1 ? () => takeAlone(values) : undefined,
   );
   return claims.map((_, at) => {
     const read = readOf(rows[at]);
@@ -96,6 +109,15 @@ async function takeAll(timeline: TimelineReader, claims: readonly Take[]): Promi
     const fence = Math.max(read.row?.fence ?? 0, read.floor) + 1;
     return { read, taken: state === undefined ? undefined : { fence, state } };
   });
+}
+
+/** Takes the server half the time of the statement in `takeAll`. `take-one.test.ts` compares the two. */
+async function takeOne(db: SqlConnection, values: readonly string[]): Promise<TakeRow[]> {
+  const text = 'select quorate_lock_take_one($1, $2, $3, $4, $5) as answer';
+  const answer = (await db.query<{ answer: string | null }>(text, values)).rows[0]?.answer ?? null;
+  if (answer === null) return [];
+  const [fence, state, floor, nowMs, taken, present, recorded] = JSON.parse(answer) as unknown[];
+  return [{ fence, state, floor, now_ms: nowMs, taken: taken as string | null, present, recorded }];
 }
 
 async function freeAll(db: SqlConnection, held: readonly Free[]): Promise<boolean[]> {

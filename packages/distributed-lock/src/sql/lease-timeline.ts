@@ -71,14 +71,18 @@ export class TimelineReader {
 
   /**
    * Runs a `select` that returns the columns of the relation `timeline`, and has no effect if they differ. It then runs again after
-   * the lift. Only a claim records the first timeline, so that other reads need no right to write.
+   * the lift. Only a claim records the first timeline, so that other reads need no privilege to write.
+   *
+   * `instead` does the same as the `select` at less cost, but records nothing. It resolves with undefined if it is unavailable.
    */
   async read<Row extends TimelineColumns>(
     purpose: 'claim' | 'read',
     select: string,
     values: readonly unknown[],
+    instead?: () => Promise<readonly Row[] | undefined>,
   ): Promise<readonly Row[]> {
     const run = async (head: string): Promise<readonly Row[]> =>
+      (head === COMPARING ? await instead?.() : undefined) ??
       (await this.#db.query<Row>(`${head} ${select}`, values)).rows;
     if (this.#readsWithout-- > 0) return run(UNKNOWN);
     const head = purpose === 'claim' && !this.#isRecorded ? recording(this.#mayRecord) : COMPARING;
@@ -99,7 +103,7 @@ export class TimelineReader {
         /advisory|ts_stat|has_function_privilege|to_regprocedure/.test(String(error))
       ) {
         this.#mayRecord = 'true';
-        return this.read(purpose, select, values);
+        return this.read(purpose, select, values, instead);
       }
       // If this fails too, the timeline was not the reason.
       const rows = await run(UNKNOWN);

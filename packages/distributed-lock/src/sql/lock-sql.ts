@@ -20,6 +20,7 @@ export const lockSchema: MigrationSet = Object.freeze({
       sql: { postgres: sql['lock-2.postgres'], mysql: 'do 0' },
     },
     { id: 3, name: 'claims in batches', sql: { postgres: sql['lock-3.postgres'], mysql: 'do 0' } },
+    { id: 4, name: 'single claims', sql: { postgres: sql['lock-4.postgres'], mysql: 'do 0' } },
   ],
 });
 

@@ -12,7 +12,7 @@ const SCHEMA = /^(?!pg_|sqlite_|sqlite$)[a-z][a-z0-9_]{0,29}$/;
 
 /** Our tables, sequences, routines, indexes and constraints. */
 const OWN_NAME = new RegExp(
-  '^(?:(?:outbox|inbox|queue)_\\w+|sync_position|quorate_lock(?:_floor|_guard|_fence|_since_crash|_check_fence|_take|_free)?|' +
+  '^(?:(?:outbox|inbox|queue)_\\w+|sync_position|quorate_lock(?:_floor|_guard|_fence|_since_crash|_check_fence|_take(?:_one)?|_free)?|' +
     '(?:config_(?:change|entry|revision)|saga_instance|tx_(?:barrier|decision|log)|' +
     'quorate_(?:entry|idempotency|replica|limit|log|migration))(?:_\\w+)?)$',
 );
@@ -22,7 +22,7 @@ const OWN_NAME = new RegExp(
  * which may be another application's: a call must fail instead.
  */
 const RENAMED =
-  /^(?:outbox_(?:insert|publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share|_next)?|quorate_lock_(?:take|free)|saga_instance_(?:store|claim))$/;
+  /^(?:outbox_(?:insert|publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share|_next)?|quorate_lock_(?:take(?:_one)?|free)|saga_instance_(?:store|claim|refill))$/;
 
 /** A comment, a quoted name, a string, or a word. The bodies of routines are read like the rest. */
 const TOKEN = /--.*|\/\*[^]*?\*\/|"[^"]*"|`[^`]*`|'[^']*'|[\w@$]+/g;

@@ -189,7 +189,7 @@ export class Network {
       const statement: Statement = { socket, done, isDone: false, answer: () => resolve(result) };
       this.#atServer.push(statement);
       this.statements++;
-      if (text.includes('saga_instance_store') && text.includes('saga_instance_claim')) this.refills++;
+      if (/saga_instance_(?:refill|store[^]*saga_instance_claim)/.test(text)) this.refills++;
     });
   }
 

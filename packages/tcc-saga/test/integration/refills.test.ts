@@ -5,6 +5,7 @@ import type { SqlResult } from '@quorate/sql';
 import { createCoordinator, defineTask, taskClient } from '@quorate/tcc-saga';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { PostgresClaims } from '../../src/stores/postgres/postgres-claims.js';
+import { refilledOf } from '../../src/stores/postgres/refill-statement.js';
 import { ANY_LEASE, writeNotes } from '../../src/stores/sql/sql-notes.js';
 import { CountingDatabase, deferred, sagaDatabase, uniqueId } from './support.js';
 
@@ -38,10 +39,9 @@ async function backlog({ task = { localConcurrency: 1 }, total, during, atEnd = 
   const idOf = (input: number) => `${name}/${String(input)}`;
   vi.spyOn(db, 'query').mockImplementation(async (text, values) => {
     const send = () => database.db.query(text, values);
-    if (!text.includes('saga_instance_store') || !text.includes('saga_instance_claim')) return send();
+    if (!text.includes('saga_instance_refill')) return send();
     const result = await (values?.flat().includes(idOf(2)) === true ? atEnd(send) : send());
-    for (const { input } of result.rows as { input: string | null }[])
-      if (input !== null) refilled.push(Number(input));
+    for (const { input } of refilledOf(result.rows as { line: string }[]).rows) refilled.push(Number(input));
     return result;
   });
   const work = async (input: number) => {

@@ -7,12 +7,40 @@ import { sql } from '../../sql.gen.js';
 import { ANY_LEASE, BACKDATED, candidateColumns, unlessExtended } from '../sql/sql-notes.js';
 import { storeFunction } from './store-statement.js';
 
+/** A number, as text if the user's pool does not parse it. */
+export type Numeric = number | string;
+
+export interface InstanceRow {
+  readonly id: string;
+  readonly definition: string;
+  readonly version: Numeric;
+  readonly shape: string;
+  readonly status: string;
+  readonly reason: string | null;
+  readonly input: string | null;
+  readonly state: string;
+  readonly attempts: Numeric;
+  readonly mail: string;
+  readonly mail_count: Numeric;
+  readonly queued: Numeric | null;
+}
+
+export interface ClaimedRow extends InstanceRow {
+  readonly rank: Numeric;
+  readonly fence: Numeric;
+  readonly now_ms: Numeric;
+  readonly remaining_ms: Numeric;
+  readonly created_ms: Numeric;
+  readonly pruned_ms: Numeric | null;
+  readonly server: string;
+}
+
 /** The rows that a claim takes: those in its `lanes`, those `among` a list of ids, or either before priorities are migrated. */
 export type DueRows = 'lanes' | 'among' | 'unmigrated';
 
 /**
  * The claim as a plain statement. See `withPrunedMs` for `pruned`. With `readsNotes`, it leaves the rows whose leases a note extends.
- * The function of migration 12 must take the same rows from `lanes`, so a change to that choice needs a new function.
+ * The functions of migrations 12 and 17 must take the same rows from `lanes`, so a change to that choice needs new functions.
  */
 export function claimStatement(rows: DueRows, pruned: string, readsNotes: boolean): string {
   const notes = { unlessExtended: readsNotes ? unlessExtended('postgres') : '' };

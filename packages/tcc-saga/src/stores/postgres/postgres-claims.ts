@@ -6,13 +6,18 @@ import { optionalRoutine, withSchema } from '@quorate/sql/internal';
 import {
   CLAIM_CALL,
   CLAIM_CALL_WITH_CANDIDATES,
+  type ClaimedRow,
   claimStatement,
   type DueRows,
   END_AND_CLAIM,
+  type InstanceRow,
+  type Numeric,
 } from './claim-statement.js';
 import { withPrunedMs, withQueues } from '../sql/housekeeping.js';
-import { ScanStarts } from './scan-starts.js';
+import { arePlainEnds, plainEndValues, REFILL, type Refilled, refilledOf } from './refill-statement.js';
+import { type LaneColumns, ScanStarts } from './scan-starts.js';
 import {
+  type CheckedRow,
   type ClaimedInstance,
   inBothFormats,
   recordOf,
@@ -24,34 +29,6 @@ import { parsedInput } from '../omissions.js';
 import { storeValues } from './store-statement.js';
 import { sqlStarvation, withNotes } from '../sql/sql-notes.js';
 import type { Candidate, Starvation } from '../starvation.js';
-
-/** A number, as text if the user's pool does not parse it. */
-export type Numeric = number | string;
-
-export interface InstanceRow {
-  readonly id: string;
-  readonly definition: string;
-  readonly version: Numeric;
-  readonly shape: string;
-  readonly status: string;
-  readonly reason: string | null;
-  readonly input: string | null;
-  readonly state: string;
-  readonly attempts: Numeric;
-  readonly mail: string;
-  readonly mail_count: Numeric;
-  readonly queued: Numeric | null;
-}
-
-interface ClaimedRow extends InstanceRow {
-  readonly rank: Numeric;
-  readonly fence: Numeric;
-  readonly now_ms: Numeric;
-  readonly remaining_ms: Numeric;
-  readonly created_ms: Numeric;
-  readonly pruned_ms: Numeric | null;
-  readonly server: string;
-}
 
 /** A row of `CLAIM_CALL`. */
 type CallRow = (ClaimedRow | { readonly id: null }) & {
@@ -81,6 +58,7 @@ const REFILLS_PER_MOVE = 64;
 export class PostgresClaims {
   readonly starts: ScanStarts;
   readonly #ifMigrated = optionalRoutine();
+  readonly #ifRefillIsMigrated = optionalRoutine();
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;
   readonly #starvation: Starvation;
@@ -121,23 +99,38 @@ export class PostgresClaims {
   readonly endAndClaim: Required<Store>['endAndClaim'] = async (ends, claim) => {
     if (this.#runtime.monotonic() < this.#apartUntil) return { stored: [], claimed: [] };
     const terms = { ...claim, limit: ends.length - claim.limit, retries: true };
-    const lists = [...this.starts.beginScan(claim.definitions), this.#backdatedMs, ...storeValues(ends)];
-    let answer: readonly EndRow[];
+    const lanes = this.starts.beginScan(claim.definitions);
+    let answer: Refilled | undefined;
     try {
-      answer = await this.#send(END_AND_CLAIM, terms, lists);
+      if (arePlainEnds(ends, claim.owner))
+        answer = await this.#ifRefillIsMigrated(() => this.#refill(ends, terms, lanes));
+      answer ??= await this.#storeAndClaim(ends, terms, lanes);
     } catch (error) {
       this.#apartUntil = this.#runtime.monotonic() + APART_MS;
       if (sqlStateOf(error) === undefined || isOutage(error)) throw error;
       // The server has refused the statement. Once they are sent apart, the part that is to blame reports that.
       return { stored: [], claimed: [] };
     }
-    const [[first], rows] = [answer, answer.filter((row) => row.id !== null)];
-    this.starts.claimed(rows.length / REFILLS_PER_MOVE);
+    this.starts.claimed(answer.rows.length / REFILLS_PER_MOVE);
     return {
-      stored: first?.stored.split(',').flatMap((at) => ends[Number(at) - 1] ?? []) ?? [],
-      claimed: claimedOf(rows),
+      stored: answer.stored.split(',').flatMap((at) => ends[Number(at) - 1] ?? []),
+      claimed: claimedOf(answer.rows),
     };
   };
+
+  async #refill(ends: readonly CheckedRow[], terms: Terms, lanes: LaneColumns): Promise<Refilled> {
+    const { owner, limit, leaseMs } = terms;
+    const [names, versions, priorities, fromMs] = lanes;
+    const claim = [owner, names, versions, limit, leaseMs, this.#backdatedMs, priorities, fromMs];
+    const values = [...claim, ...plainEndValues(ends)];
+    return refilledOf((await this.#db.query<{ line: string }>(REFILL, values, { urgent: true })).rows);
+  }
+
+  async #storeAndClaim(ends: readonly CheckedRow[], terms: Terms, lanes: LaneColumns): Promise<Refilled> {
+    const lists = [...lanes, this.#backdatedMs, ...storeValues(ends)];
+    const rows = await this.#send<EndRow>(END_AND_CLAIM, terms, lists);
+    return { stored: rows[0]?.stored ?? '', rows: rows.filter((row) => row.id !== null) };
+  }
 
   async #scan(terms: Terms): Promise<readonly ClaimedRow[]> {
     const sampled = this.#starvation.toSample(terms.definitions);

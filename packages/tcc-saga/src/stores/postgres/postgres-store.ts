@@ -15,7 +15,8 @@ import {
 import { sqlBacklog } from '../sql/sql-backlog.js';
 import { extendLocked } from '../sql/sql-notes.js';
 import { storeWithHooks } from '../sql/end-hooks.js';
-import { instanceOf, type InstanceRow, type Numeric, PostgresClaims } from './postgres-claims.js';
+import type { InstanceRow, Numeric } from './claim-statement.js';
+import { instanceOf, PostgresClaims } from './postgres-claims.js';
 import { PostgresNotifier } from './postgres-notifier.js';
 import { storeAfterWork } from '../sql/step-transaction.js';
 import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED, storeValues } from './store-statement.js';

@@ -18,7 +18,7 @@ interface Lane extends Versioned {
 }
 
 /** Lanes as the parameters of a statement. */
-type LaneColumns = [names: string[], versions: number[], priorities: number[], fromMs: number[]];
+export type LaneColumns = [names: string[], versions: number[], priorities: number[], fromMs: number[]];
 
 type StartRow = Readonly<Record<'now_ms' | 'own_xid' | 'oldest_xid' | 'first_ms', number | string | null>>;
 
