@@ -1,6 +1,7 @@
 /** One library's turn at backlogs of jobs. It answers each number with the rates of a backlog of that size. */
 import { strict as assert } from 'node:assert';
 import { createRequire } from 'node:module';
+import { GCProfiler, type GCProfilerResult } from 'node:v8';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { Pool } from 'pg';
 import { defineTask, quorate } from 'quorate';
@@ -104,8 +105,8 @@ export interface BacklogSetup {
   readonly limit: { readonly concurrency: number; readonly workMs: number } | undefined;
 }
 
-/** Jobs a second. */
-export type BacklogRates = Readonly<Record<'enqueued' | 'run', number>>;
+/** Jobs a second, and the bytes for each job that reached V8's old generation while the backlog ran. */
+export type BacklogRates = Readonly<Record<'enqueued' | 'run' | 'promoted', number>>;
 
 const { library, url, redisUrl, peers, limit } = JSON.parse(process.argv[2] ?? '') as BacklogSetup;
 const slots = limit?.concurrency ?? CONCURRENCY;
@@ -146,12 +147,28 @@ async function measure(count: number): Promise<BacklogRates> {
   for (let first = 0; first < count; first += PAGE)
     await queue.enqueue(Array.from({ length: PAGE }, (_, at) => first + at));
   const enqueuedAt = now();
+  const collector = new GCProfiler();
+  collector.start();
   await queue.start();
   const ranAt = await allSeen.promise;
+  const promoted = promotedBytes(collector.stop()) / count;
   await queue.close();
   assert.equal(calls, count);
   assert.ok(mostRunning <= slots);
-  return { enqueued: (1_000 * count) / (enqueuedAt - beganAt), run: (1_000 * count) / (ranAt - enqueuedAt) };
+  return {
+    enqueued: (1_000 * count) / (enqueuedAt - beganAt),
+    run: (1_000 * count) / (ranAt - enqueuedAt),
+    promoted,
+  };
+}
+
+/** The growth of the old generation during the collections of the young one. */
+function promotedBytes({ statistics }: GCProfilerResult): number {
+  const old = ({ heapSpaceStatistics }: (typeof statistics)[number]['afterGC']): number =>
+    heapSpaceStatistics.find(({ spaceName }) => spaceName === 'old_space')?.spaceUsedSize ?? 0;
+  return statistics
+    .filter(({ gcType }) => gcType === 'Scavenge')
+    .reduce((sum, { beforeGC, afterGC }) => sum + old(afterGC) - old(beforeGC), 0);
 }
 
 process.on('message', (count: number) => {

@@ -51,23 +51,24 @@ async function takeTurns(
     };
     const child = runScript(new URL('backlog-service.ts', import.meta.url), setup, profile, node);
     await ask(child, undefined);
-    all.push({ library, child, enqueued: [] as number[], run: [] as number[] });
+    all.push({ library, child, enqueued: [] as number[], run: [] as number[], promoted: [] as number[] });
   }
   for (let round = 0; round <= rounds; round++)
     for (const one of all) {
       const rates: BacklogRates = await ask(one.child, count);
-      if (round > 0) for (const what of ['enqueued', 'run'] as const) one[what].push(rates[what]);
+      if (round > 0) for (const what of ['enqueued', 'run', 'promoted'] as const) one[what].push(rates[what]);
     }
   await endScripts();
   return all;
 }
 
-function report(title: string, all: readonly Rounds[], what: keyof BacklogRates): void {
+function report(title: string, all: readonly Rounds[], what: 'enqueued' | 'run'): void {
   const [tasks] = all;
   const rows = all.map((one) => {
     const cells = {
       'per second': readable(median(one[what])),
       'Quorate ÷ this': ratio(tasks?.[what] ?? [], one[what]).toFixed(2),
+      ...(what === 'run' && { 'promoted bytes a job': median(one.promoted).toFixed(0) }),
     };
     return [one.library, cells] as const;
   });
