@@ -45,7 +45,8 @@ class ValueCopier {
   #copyMembers(value: object): unknown {
     const writers = WRITERS.filter((name) => hasWriter(value, name));
     if (writers.length === 0) {
-      if (Array.isArray(value)) return Object.assign(Array.from(value, this.copy), symbolsOf(value));
+      if (Array.isArray(value))
+        return Object.assign([...(value as unknown[])].map(this.copy), symbolsOf(value));
       if (isSet(value)) return new Set([...value].map(this.copy));
       if (isMap(value)) return new Map([...value].map(([key, member]) => [key, this.copy(member)]));
     }
