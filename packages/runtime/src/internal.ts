@@ -32,6 +32,7 @@ export { savedText } from './values/saved-text.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
 export { paced, TimeSlice, yieldIfDue } from './scheduling/time-slice.js';
 export { LargeMap } from './collections/large-map.js';
+export { YoungMap } from './collections/young-map.js';
 export { SortedKeys } from './collections/sorted-keys.js';
 export {
   describeIssues,

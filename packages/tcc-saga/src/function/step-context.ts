@@ -5,7 +5,10 @@ import type { StepTable } from '../core/step-table.js';
 import { callerOfStep, type CallingInstance } from '../participant/caller.js';
 import { inputOf, outputOf } from '../values.js';
 import type { Asked } from './asked.js';
+import { lazyMembers } from './lazy-members.js';
 import type { Request } from './requests.js';
+
+const withGetters = /* @__PURE__ */ lazyMembers('caller', 'signal', 'input');
 
 /** The next attempt at a step: at its run, or once that is over at its compensation. */
 export function attemptAt(
@@ -42,23 +45,19 @@ export function stepContext(
   let copy: { readonly input: unknown } | undefined;
   // That of a compensation may be refused, which must come before the call.
   let caller = op === 'run' ? undefined : callerOfStep(instance, op, name, step);
-  return {
+  const context = {
     gid: instance.id,
     branch: name,
     op,
-    get caller(): unknown {
-      return (caller ??= callerOfStep(instance, op, name, step));
-    },
     attempt,
-    get signal(): AbortSignal {
-      return signalOf();
-    },
     progress,
-    // Most steps never read it, and a copy for each would cost steps times input.
-    get input(): unknown {
-      return (copy ??= { input: inputOf(instance) }).input;
-    },
     outputs: output === undefined ? {} : { [name]: output },
     ...(op === 'compensate' && { output }),
   };
+  return withGetters(context, (member) => {
+    if (member === 'signal') return signalOf();
+    if (member === 'caller') return (caller ??= callerOfStep(instance, op, name, step));
+    // Most steps never read the input, and a copy for each would cost steps times input.
+    return (copy ??= { input: inputOf(instance) }).input;
+  });
 }

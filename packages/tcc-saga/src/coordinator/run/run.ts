@@ -346,10 +346,12 @@ export class Run {
       timer.progress();
       attempts.progressed(controller);
     };
-    progress[PUBLISH_PROGRESS] = (value: unknown): void => {
+    const publish = (value: unknown): void => {
       if (this.#attempts.has(controller) && !this.#hasEnded)
         (this.#stepProgress ??= new StepProgress(this.host, this.instance)).set(branch, value);
     };
+    // V8 allocates a function literal that is assigned to a property in its old generation, from where it would keep this run alive.
+    progress[PUBLISH_PROGRESS] = publish;
     this.#attempts.set(controller, abandon);
     this.#progress.settled();
     this.#hasInvoked = true;

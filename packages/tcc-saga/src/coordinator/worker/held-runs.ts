@@ -1,5 +1,5 @@
 import type { Health, Timer } from '@quorate/runtime';
-import { detached, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
+import { detached, type Loop, renewalSchedule, startLoop, YoungMap } from '@quorate/runtime/internal';
 import { CoordinatorClosedError } from '../../errors.js';
 import type { RunHost } from '../host/run-host.js';
 import type { Run } from '../run/run.js';
@@ -13,7 +13,7 @@ import { LockedLeases } from './locked-leases.js';
 export class HeldRuns {
   readonly #host: RunHost;
   readonly #pollMs: number;
-  readonly #runs = new Map<string, Run>();
+  readonly #runs = new YoungMap<string, Run>();
   readonly #locked: LockedLeases;
   #renewals: Loop | undefined;
   /** Set from the start of a pause until the end of the poll for mail that follows it. */
@@ -139,7 +139,7 @@ export class HeldRuns {
   }
 
   #all(): Run[] {
-    return [...this.#runs.values()];
+    return this.#runs.values();
   }
 
   /** Renews these leases now, and stops the runs that have lost theirs. */

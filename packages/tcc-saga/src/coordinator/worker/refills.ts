@@ -35,7 +35,8 @@ export class Refills {
   readonly #host: RefillHost;
   readonly #dispatcher: Dispatcher;
   readonly #inBatch = pairedBatches((ends: readonly End[]) => this.#send(ends));
-  readonly #leaving = new Set<Promise<unknown>>();
+  /** No `Set`, which would keep ended runs alive: see `YoungMap`. */
+  #leaving: readonly Promise<unknown>[] = [];
   #inFlight = 0;
 
   constructor(host: RefillHost, dispatcher: Dispatcher) {
@@ -106,12 +107,12 @@ export class Refills {
     const { claims, takeUp, failures, onRefilled } = this.#host;
     try {
       claims.reserve([name], claimed.length);
-      for (const { run } of ends) this.#leaving.add(run.finished);
+      this.#leaving = [...this.#leaving, ...ends.map(({ run }) => run.finished)];
       // Until a run has left, its slot counts twice. That also goes for the runs of another batch.
-      while (this.#leaving.size > 0) {
-        const leaving = [...this.#leaving];
+      while (this.#leaving.length > 0) {
+        const leaving = this.#leaving;
         await Promise.all(leaving);
-        for (const one of leaving) this.#leaving.delete(one);
+        if (this.#leaving === leaving) this.#leaving = [];
       }
       claims.reserve([name], -claimed.length);
       // Meanwhile the queue may have lost slots, or a suspect of a crash may have asked to run alone.

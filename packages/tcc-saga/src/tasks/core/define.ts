@@ -8,6 +8,7 @@ import { ATTEMPT_OPTIONS, type TaskAttemptOptions, taskSettings } from './task-s
 import { TASK_STEP } from './task-state.js';
 import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from '../../function/contract.js';
 import { defineSaga } from '../../function/define.js';
+import { lazyMembers } from '../../function/lazy-members.js';
 
 export { TASK_STEP };
 
@@ -85,6 +86,8 @@ export interface Task<Input = unknown, Result = unknown, Progress = unknown> ext
   readonly progressType?: Progress;
 }
 
+const withGetters = /* @__PURE__ */ lazyMembers('caller', 'signal');
+
 const DECLARED = { version: true, deadlineMs: true, limit: true } as const;
 
 /**
@@ -141,7 +144,7 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
       // The worker of an earlier release adds neither.
       const ofWorker = context as Pick<TaskContext, 'isLastAttempt' | 'createdAt'>;
       // A spread would make the caller and the signal, which most tasks never read.
-      return run(input as Input, {
+      const own: Omit<Required<TaskContext<Progress>>, 'caller' | 'signal'> = {
         id: gid,
         gid,
         branch,
@@ -153,13 +156,9 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
         outputs,
         input,
         setProgress: (value) => setProgress(context, value),
-        get caller() {
-          return (context as Required<typeof context>).caller;
-        },
-        get signal() {
-          return context.signal;
-        },
-      });
+      };
+      const whole = withGetters(own, (member) => context[member]) as Required<TaskContext<Progress>>;
+      return run(input as Input, whole);
     },
   };
   const declared = declarationIn(name, ofSaga);

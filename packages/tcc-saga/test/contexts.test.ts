@@ -1,0 +1,69 @@
+// Programs pass the context of a task or a step on in many forms. Its getters must work in all of them.
+import { inspect } from 'node:util';
+import {
+  createCoordinator,
+  defineSaga,
+  defineTask,
+  memoryStore,
+  type StepContext,
+  taskClient,
+} from '@quorate/tcc-saga';
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+type Context = StepContext<unknown, unknown>;
+
+const FORMS: Record<string, (context: Context) => Context> = {
+  spread: (context) => ({ ...context }),
+  destructured: ({ signal, ...rest }) => ({ ...rest, signal }),
+  assigned: (context) => Object.assign({}, context),
+  frozen: (context) => Object.freeze(context),
+  'inherited from': (context) => Object.create(Object.create(context) as object) as Context,
+  'copied with its descriptors': (context) =>
+    Object.defineProperties({}, Object.getOwnPropertyDescriptors(context)) as Context,
+  'in an empty proxy': (context) => new Proxy(context, {}),
+  'behind a proxy of another object': (context) =>
+    new Proxy({} as Context, { get: (_, key, receiver) => Reflect.get(context, key, receiver) as unknown }),
+  'in a proxy that names each read and binds methods': (context) =>
+    new Proxy(context, {
+      get(target, key: string, receiver) {
+        if (!(key in target)) throw new Error(`no member ${key}`);
+        const value: unknown = Reflect.get(target, `${key}`, receiver);
+        return typeof value === 'function' ? (value.bind(target) as unknown) : value;
+      },
+    }),
+};
+
+const SHARED = ['attempt', 'branch', 'caller', 'gid', 'input', 'op', 'outputs', 'progress', 'signal'];
+
+async function contextOf(kind: string): Promise<Context> {
+  const contexts: Context[] = [];
+  const job = defineTask('job', (_, context) => void contexts.push(context));
+  const saga = defineSaga('saga', (s) => s.step('one', { run: (context) => void contexts.push(context) }));
+  const worker = createCoordinator({ db: memoryStore(), definitions: [job, saga] });
+  onTestFinished(() => worker.close());
+  const begin = { id: 'a', input: { n: 1 } };
+  await (kind === 'task' ? taskClient(worker, job).begin(begin) : worker.begin(saga, begin));
+  await worker.drain();
+  return contexts[0] as Context;
+}
+
+describe.each([
+  ['task', [...SHARED, 'createdAt', 'id', 'isLastAttempt', 'setProgress']],
+  ['step', SHARED],
+])('the context of a %s', (kind, members) => {
+  it.each(Object.entries(FORMS))('works when it is %s', async (_, form) => {
+    const context = await contextOf(kind);
+    const { gid, input, caller, signal } = form(context);
+    expect({ gid, input, caller }).toEqual({ gid: 'a', input: { n: 1 }, caller: context.caller });
+    expect(caller).toBeTypeOf('object');
+    expect(signal).toBeInstanceOf(AbortSignal);
+    expect(signal).toBe(context.signal);
+  });
+
+  it('shows only its members when it is logged', async () => {
+    const context = await contextOf(kind);
+    expect(Reflect.ownKeys({ ...context }).toSorted()).toEqual(members.toSorted());
+    expect(inspect(context)).toContain('signal: [Getter]');
+    expect(inspect(context) + JSON.stringify(context)).not.toMatch(/lazy/i);
+  });
+});
