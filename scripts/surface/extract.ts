@@ -1,7 +1,17 @@
 // Reads exports and their types from the sources, with the compiler. Nothing is built, and no function body is checked.
 import { join } from 'node:path';
 import ts from 'typescript';
-import type { Definition, Export, Generic, Member, Shape, Signature, Surface, Type } from './model.ts';
+import {
+  DECLARED_IN,
+  type Definition,
+  type Export,
+  type Generic,
+  type Member,
+  type Shape,
+  type Signature,
+  type Surface,
+  type Type,
+} from './model.ts';
 import { printType } from './report.ts';
 
 const { ModifierFlags, ObjectFlags, SymbolFlags, TypeFlags } = ts;
@@ -56,6 +66,10 @@ function isLibrary(path: string): boolean {
 
 function isForeign(symbol: ts.Symbol): boolean {
   return symbol.declarations?.some((one) => isLibrary(one.getSourceFile().fileName)) ?? false;
+}
+
+function packageDeclaring(symbol: ts.Symbol): string | undefined {
+  return /.*\/packages\/([^/]+)\//.exec(symbol.declarations?.[0]?.getSourceFile().fileName ?? '')?.[1];
 }
 
 /** Whether every declaration has the tag: one deprecated overload does not deprecate a function. */
@@ -133,7 +147,7 @@ class TypeReader {
     const known = this.#keys.get(symbol);
     if (known !== undefined) return known;
     const [declaration] = symbol.declarations ?? [];
-    const owner = /.*\/packages\/([^/]+)\//.exec(declaration?.getSourceFile().fileName ?? '')?.[1] ?? '';
+    const owner = packageDeclaring(symbol) ?? '';
     let key = `${owner}#${symbol.name}`;
     for (let nth = 2; key in this.types; nth++) key = `${owner}#${symbol.name}~${nth}`;
     this.#keys.set(symbol, key);
@@ -266,6 +280,7 @@ class TypeReader {
         ...(modifiers & ModifierFlags.Abstract ? { abstract: true } : {}),
         ...(modifiers & ModifierFlags.Protected ? { protected: true } : {}),
         ...(hasTag(property.declarations, 'deprecated') && { deprecated: true }),
+        [DECLARED_IN]: packageDeclaring(property),
       };
     }
     for (const { keyType, type: value, isReadonly } of this.#checker.getIndexInfosOfType(type)) {

@@ -1,7 +1,7 @@
 // Guards the public surface; see "Change the public surface" in docs/internals/releasing.md.
 //
 //   npm run generate:api-reports [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
-//   npm run check:api [PACKAGE ...]    writes nothing; a stale report fails, too
+//   npm run check:api [PACKAGE ...]    writes nothing; a stale report fails too, and so does an option that is on no page
 //   npm run generate:api-reports -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
@@ -9,6 +9,7 @@ import { parseArgs } from 'node:util';
 import { readCommands } from './commands.ts';
 import { incompatibleChanges } from './compare.ts';
 import { sorted, type Surface } from './model.ts';
+import { readManual, undocumentedOptions } from './options.ts';
 import { type Package, publishedPackages } from './packages.ts';
 import {
   type InternalName,
@@ -61,6 +62,7 @@ async function guard(): Promise<string[]> {
     ...chosen.flatMap(({ name }) => updateReport(name, surface)),
     ...compareWithReleases(surface, releases),
     ...missingChangesets(root, used, Object.values(releases)),
+    ...(values.check ? undocumentedOptions(surface, readManual(root, all)) : []),
   ];
   const count = Object.values(surface.entries).flatMap((exports) => Object.keys(exports)).length;
   if (found.length === 0) console.log(`Surface: ${count} exports, compatible with every release`);

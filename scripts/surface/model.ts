@@ -41,6 +41,9 @@ export interface Shape {
   readonly nominal?: true;
 }
 
+/** A symbol, so that it is in no JSON: releases neither record nor compare it. */
+export const DECLARED_IN = Symbol('declared in');
+
 /** A property or method. An index signature is the member `[key: string]`. */
 export interface Member {
   readonly type: Type;
@@ -49,6 +52,8 @@ export interface Member {
   readonly abstract?: true;
   readonly protected?: true;
   readonly deprecated?: true;
+  /** The package that declares it. An inherited member may come from another package than its type. */
+  readonly [DECLARED_IN]?: string;
 }
 
 /** One overload. */
