@@ -6,7 +6,7 @@ const unformatted = (path: string) =>
   readFileSync(new URL(path, import.meta.url), 'utf8').replace(/\/\/ eslint.*|[\s,]/g, '');
 
 it.each([
-  ['follow-mysql', 'follow-table'],
+  ['watermarks', 'follow-table'],
   ['large-values', 'index-target'],
 ])('%s.md prints the code that the tests run', (page, file) => {
   expect(unformatted(`../../../docs/table-sync/${page}.md`)).toContain(

@@ -154,7 +154,7 @@ it.each([
 
 it("the manual's recipe follows MySQL, also through the writes that a watermark misses", async () => {
   const [source, copy] = [await mysql(), await postgresOn(server)];
-  const page = readFileSync(new URL('../../../../docs/table-sync/follow-mysql.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../../docs/table-sync/watermarks.md', import.meta.url), 'utf8');
   await source.sql(
     'create table item (id int primary key, n int); insert into item values (1, 0), (2, 0), (3, 0)',
   );
