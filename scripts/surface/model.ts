@@ -53,7 +53,7 @@ export interface Member {
   readonly protected?: true;
   readonly deprecated?: true;
   /** The package that declares it. An inherited member may come from another package than its type. */
-  readonly [DECLARED_IN]?: string;
+  readonly [DECLARED_IN]?: string | undefined;
 }
 
 /** One overload. */
