@@ -16,7 +16,7 @@ const databases: CliOption = {
   kind: 'list',
   required: true,
   env: 'DATABASE_URL',
-  help: 'postgres:// and mysql:// addresses, separated by commas',
+  help: 'postgres:// and mysql:// connection URLs, separated by commas',
 };
 
 const inDoubt: CliCommand = {

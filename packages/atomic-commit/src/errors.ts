@@ -77,7 +77,7 @@ export class HeuristicOutcomeError extends AtomicCommitError {
   constructor(id: string, participants: readonly string[]) {
     super(
       'HEURISTIC_OUTCOME',
-      `${id} was committed, but not at ${participants.join(', ')}, where somebody rolled it back, or a fail-over lost it; repair the data there`,
+      `${id} was committed, but not at ${participants.join(', ')}, where somebody rolled it back, or a failover lost it; repair the data there`,
     );
     this.id = id;
     this.participants = participants;

@@ -11,7 +11,7 @@ import { describeValue } from '@quorate/runtime/internal';
  *   the topic.
  * - `TOPIC_NOT_PUBLISHED`: an event stays in its service, where no local handler waits for it. Add its topic to `publishes`.
  * - `RANDOM_ID_IN_BATCH`: a batch subscriber has published an event without an id, which would take effect twice after a restore.
- *   Work goes on; give each such event an id that follows from its cause.
+ *   Work continues; give each such event an id that follows from its cause.
  * - `GROUP_TOPICS_DIFFER`: this broker has one queue for a group. Subscribe once with all topics, or use a group for each.
  * - `GROUP_TAKEN`: a service of the same name in another environment receives from the group. Give each its own `namespace`.
  * - `GROUP_IN_USE`: the group cannot be removed while it has a member, in any process. Close that first.
@@ -24,9 +24,9 @@ import { describeValue } from '@quorate/runtime/internal';
  * - `BROKER_CLOSED`: `close()` was called.
  * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished, or may have. Publish them again, and
  *   remove the cause that the message names.
- * - `PARTITIONS_ADDED`: keys of a Kafka topic have moved, which may break their order once. Work goes on. Before you add
+ * - `PARTITIONS_ADDED`: keys of a Kafka topic have moved, which may break their order once. Work continues. Before you add
  *   partitions, pause the senders until no group lags.
- * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work goes on; change the setting that the
+ * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work continues; change the setting that the
  *   message names.
  */
 export class BrokerError extends OutboxError {

@@ -78,7 +78,7 @@ export class MigrationError extends QuorateError {
     super(
       'MIGRATION_FAILED',
       `moving tokens ${String(move.start)} to ${String(move.end)} to ${describeValue(move.to)} failed; ` +
-        'what is done is in the checkpoint, migrate again to go on',
+        'what is done is in the checkpoint, migrate again to continue',
       { cause },
     );
     this.move = move;

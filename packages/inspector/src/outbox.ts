@@ -55,7 +55,7 @@ const LATE_MS = 30_000;
 const STATES: Readonly<Record<Shown['state'], { tone: Tone; advice: string; empty?: string }>> = {
   dead: {
     tone: 'bad',
-    advice: 'It was given up. Fix the cause and retry it, or delete it so that its key goes on without it.',
+    advice: 'It was given up. Fix the cause and retry it, or delete it so that its key continues without it.',
   },
   blocked: {
     tone: 'warning',
@@ -141,12 +141,12 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
       skip: {
         right: 'outbox.skip',
         title: 'delete',
-        warning: 'A deleted message is never delivered, and its key goes on without it.',
+        warning: 'A deleted message is never delivered, and its key continues without it.',
         run: async (id) => refuseNone(id, await discardOne(db, id)),
       },
       remove: {
         right: 'outbox.remove',
-        warning: 'A removed message is never delivered. One that has started goes on.',
+        warning: 'A removed message is never delivered. One that has started continues.',
         run: (id) => remove(db, id),
       },
     },

@@ -21,7 +21,7 @@ export function replicaPanel(nodes: Sources<PrimaryStatus>, options: SourceOptio
       const rows = new Map<string, PanelRow>(failures.map((row) => [row.id, row]));
       for (const [id, status] of answers) {
         const trouble = status.degraded
-          ? 'writes go on without copies'
+          ? 'writes continue without copies'
           : status.primary === undefined
             ? 'knows no primary'
             : '';

@@ -168,12 +168,12 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
       retry: { right: 'sagas.retry', run: (id) => coordinator.retry(id, by) },
       compensate: {
         right: 'sagas.compensate',
-        warning: 'The steps that were done are compensated, and the saga does not go on.',
+        warning: 'The steps that were done are compensated, and the saga does not continue.',
         run: (id) => coordinator.cancel(id, by),
       },
       remove: {
         right: 'sagas.remove',
-        warning: 'A removed task never runs. One that has started goes on.',
+        warning: 'A removed task never runs. One that has started continues.',
         run: (id) => removeTask(coordinator as Coordinator<Tx>, id),
       },
       ...(signal && {

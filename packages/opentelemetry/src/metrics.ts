@@ -216,7 +216,7 @@ export function recordMetrics(meter: Meter, naming: Naming): () => void {
     unit: '1',
     description: '1 while a member of a group is its primary, else 0',
   });
-  const lostWrites = counter('quorate.replica.lost_writes', 'write', 'Writes that a fail-over took back');
+  const lostWrites = counter('quorate.replica.lost_writes', 'write', 'Writes that a failover took back');
   const replicaFailures = counter('quorate.replica.failures', 'failure', 'Failures of replication');
   on(eventChannel<ReplicationEvents['role']>('replication-adapters', 'role'), ({ group, node, role }) => {
     primary.record(role === 'primary' ? 1 : 0, { 'quorate.replica.group': group, 'quorate.node': node });

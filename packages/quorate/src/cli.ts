@@ -26,7 +26,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     },
   },
   doctor: {
-    summary: 'Checks servers against what each part needs, and says how to mend them.',
+    summary: 'Checks servers against what each part needs, and says how to fix them.',
     run: async (args, output) => (await import('./commands/doctor.js')).doctor(args, output),
   },
   inspect: {

@@ -36,8 +36,8 @@ export function drainAll(
     runs: workOf(coordinator).runCounts().drained,
     published: published(),
   });
-  // A handler may begin or signal a saga before it fails, and a saga may publish an event. Neither a failure nor a run alone drains
-  // the relay again, or the retries of a handler and of a task would keep each other going.
+  // A handler may begin or signal a saga before it fails, and a saga may publish an event. Drain the relay again only if a handler
+  // succeeded, or a saga ran and published. Otherwise the retries of a handler and of a task would keep each other going.
   const causes = [
     {
       part: coordinator,

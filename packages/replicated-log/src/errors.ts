@@ -58,7 +58,7 @@ const MESSAGES: Readonly<Record<RefusalReason, string>> = {
   'queue-full': 'too much waits to be committed; try again later',
   'too-large': 'the command is above the limit of the core',
   transferring: 'leadership is being handed over; try again',
-  'config-pending': 'a change of membership is under way',
+  'config-pending': 'a change of membership is in progress',
   'config-invalid': 'the membership is not possible',
   unreachable: 'nodes that it takes do not answer',
   superseded: 'the leader changed before it was committed',

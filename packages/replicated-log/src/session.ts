@@ -122,7 +122,7 @@ export class LogSession<R> implements Session<R> {
     for (;;) {
       if (this.#end.signal.aborted) throw this.#end.signal.reason as Error;
       if (limit.signal.aborted) {
-        throw new ReplicatedLogError('TIMEOUT', 'too many commands of the session are under way', {
+        throw new ReplicatedLogError('TIMEOUT', 'too many commands of the session are in flight', {
           definite: true,
           cause: limit.signal.reason,
         });

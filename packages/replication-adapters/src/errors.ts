@@ -7,7 +7,7 @@ import { QuorateError } from '@quorate/runtime';
  * - `UNKNOWN_OUTCOME`: the write may have taken effect, may still do so, or may never
  * - `NOT_CONFIRMED`: too few nodes answered in time to know that a value is the newest
  * - `NOT_CAUGHT_UP`: this node did not reach the token in time, or is still copying or far behind; ask again, or another node
- * - `TOKEN_LOST`: a fail-over took back the write that returned the token, or it is of another group; go on without the token
+ * - `TOKEN_LOST`: a failover took back the write that returned the token, or it is of another group; continue without the token
  * - `INVALID_TOKEN`: this is not a token of this mode, or it belongs to another scan, watch or key; pass it as it was returned
  * - `VERSION_CONFLICT`: another write changed the key first; read it again
  * - `DEADLINE_EXCEEDED`: an `update` did not get to its write in time, and wrote nothing; `cause` is its last conflict, if any

@@ -247,7 +247,7 @@ function adviceFor(error: unknown): string {
   if (mayPass(error)) return 'Call again when the server answers: the work continues where it stopped';
   if (isUnknownUpload(error))
     return 'The server has dropped the upload. Call again: the work continues where it stopped';
-  const usual = "Check that the bucket exists, and the client's region, credentials and rights";
+  const usual = "Check that the bucket exists, and the client's region, credentials and permissions";
   return CHECKSUM_REFUSED.test(nameOf(error))
     ? `${usual}. Some compatible servers, such as Google Cloud Storage, refuse the SDK's checksums in this way: give the ` +
         "client requestChecksumCalculation: 'WHEN_REQUIRED', or set AWS_REQUEST_CHECKSUM_CALCULATION=WHEN_REQUIRED"

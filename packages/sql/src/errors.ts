@@ -33,7 +33,7 @@ export class UnknownOutcomeError extends SqlError {
 }
 
 /**
- * The server had already rolled the transaction back, although its work went on as if nothing had happened: an
+ * The server had already rolled the transaction back, although its work continued as if nothing had happened: an
  * error inside was caught and dropped. Nothing took effect. Let the error pass, or wrap what may fail in a
  * savepoint. Code `TRANSACTION_ABORTED`; `cause` is the first error inside, when there was one.
  */

@@ -116,7 +116,7 @@ const retry: CliCommand = {
 };
 
 const compensate: CliCommand = {
-  summary: 'Makes sagas turn back and undo their steps, unless their pivot is done.',
+  summary: 'Makes sagas compensate their steps, unless their pivot is done.',
   options: { ...DATABASE_OPTIONS, id, ...filters, by },
   run: (values) => order(values, (coordinator, saga, options) => coordinator.cancel(saga, options)),
 };
@@ -183,7 +183,7 @@ const erase: CliCommand = {
 
 const check: CliCommand = {
   summary:
-    'Checks before a deploy that sagas under way go on as they began.\n' +
+    'Checks before a deploy that unfinished sagas are compatible with the new definitions.\n' +
     'Replays their histories against the definitions that a module exports, and fails if some would go another way.',
   options: {
     definitions: {
@@ -211,7 +211,7 @@ const check: CliCommand = {
     throw new TccSagaError(
       'DEFINITIONS_CHANGED',
       [
-        `${String(problems.length)} of ${String(instances.length)} sagas would not go on as they began`,
+        `${String(problems.length)} of ${String(instances.length)} sagas are incompatible with the new definitions`,
         ...(values['json'] === undefined ? shown.map(oneLine) : shown),
       ].join('\n'),
     );
@@ -419,7 +419,7 @@ async function loadHistories(values: Values): Promise<readonly CheckedInstance[]
   const { histories } = values;
   const { database = histories === undefined ? process.env['DATABASE_URL'] : undefined } = values;
   if ((histories === undefined) === (database === undefined))
-    throw new InvalidOptionError('--database', database && 'an address', 'given, or else --histories');
+    throw new InvalidOptionError('--database', database && 'a connection URL', 'given, or else --histories');
   if (histories === undefined)
     return withCoordinator({ ...values, database: addressOf(database ?? '') }, underWay);
   return readHistories(histories);
@@ -432,6 +432,6 @@ async function underWay(coordinator: Coordinator<never>): Promise<Instance[]> {
   if (found.length < limit) return found;
   throw new TccSagaError(
     'TOO_MANY_SAGAS',
-    `${String(limit)} or more sagas are under way; call replayDefinitions with the results of list for one definition at a time`,
+    `${String(limit)} or more sagas are unfinished; call replayDefinitions with the results of list for one definition at a time`,
   );
 }

@@ -166,7 +166,7 @@ export class LeaseLostError extends TccSagaError {
   constructor(id: string, subject?: string) {
     super(
       'LEASE_LOST',
-      `the lease of ${subject ?? `saga ${describeValue(id)}`} is over, and another coordinator may go on with it`,
+      `the lease of ${subject ?? `saga ${describeValue(id)}`} is over, and another coordinator may continue it`,
     );
     this.id = id;
   }
@@ -174,7 +174,7 @@ export class LeaseLostError extends TccSagaError {
 
 /**
  * A stored instance that does not fit the definition of its name and version: its branches or steps were changed
- * without a new version. It is kept and retried, so that deploying the right definition heals it. Code `DEFINITION_MISMATCH`.
+ * without a new version. It is kept and retried, so that deploying the right definition fixes it. Code `DEFINITION_MISMATCH`.
  */
 export class DefinitionMismatchError extends TccSagaError {
   static override readonly brand: string = '@quorate/tcc-saga#DefinitionMismatchError';

@@ -84,7 +84,7 @@ export class Receiver {
       return;
     }
     if (peer.handling.has(id)) {
-      this.refused(peer, bytes, 'a request with the id of one that is under way');
+      this.refused(peer, bytes, 'a request with the id of one that is in flight');
       return;
     }
     const host = this.#host;

@@ -243,7 +243,7 @@ class Follower implements LogFollower {
     return new AtomicCommitError(
       code,
       `the database that follows ${describeValue(this.#options.prefix)} ${problem} the log was emptied, restored or swapped. ` +
-        `Nothing was changed. Use the right log, or have the database copied anew from this one: set log_index to ` +
+        `Nothing was changed. Use the right log, or have the database copied again from this one: set log_index to ` +
         `${String(COPY_ANEW)} in its row of tx_log_position`,
     );
   }

@@ -232,7 +232,7 @@ export class Recovery {
   #reportLost(id: string): void {
     const lost = new AtomicCommitError(
       'DECISION_LOST',
-      `the decision log had lost the commit of ${id}, as after a fail-over to a replica that lagged; this process remembered ` +
+      `the decision log had lost the commit of ${id}, as after a failover to a replica that lagged; this process remembered ` +
         'it and has stored it again. Keep decisions on synchronous replicas',
     );
     this.coordinator.options.report(lost, 'the decision log went back');

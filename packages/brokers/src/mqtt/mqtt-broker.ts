@@ -415,7 +415,7 @@ class MqttDriver implements BrokerDriver {
     const granted = line.connack.properties?.sessionExpiryInterval ?? expiry;
     if (session !== undefined && granted < expiry)
       this.#warn(
-        `the server keeps the messages of a group that is away for ${granted} seconds, not ${expiry}; raise its limit, ` +
+        `the server keeps the messages of a group that is offline for ${granted} seconds, not ${expiry}; raise its limit, ` +
           'or lower sessionExpirySeconds',
       );
     return line;

@@ -179,7 +179,7 @@ export class GroupSubscription implements Subscription {
       failed: (error) => {
         this.#report(
           error,
-          `receiving for ${describeValue(group)} from ${this.#driver.name} failed, and goes on`,
+          `receiving for ${describeValue(group)} from ${this.#driver.name} failed, and continues`,
         );
       },
     };

@@ -156,7 +156,7 @@ export function broadcastBackend(
         inBackground(sendAll(peer));
       } else if (!transport.peers().some(({ id, up }) => up && id !== peer))
         tracker.failed(
-          new ConfigError('CONFIG_UNREACHABLE', `${self} reaches no other node, and goes on alone`),
+          new ConfigError('CONFIG_UNREACHABLE', `${self} reaches no other node, and continues alone`),
         );
     }),
   ];

@@ -240,7 +240,7 @@ export class ReleaseFollower implements Follower {
     const { namespace, report } = this.#host;
     const keys = diffValues(newestValues(this.release), newestValues(release)).map(({ key }) => key);
     const message =
-      `the store has lost version ${String(this.release.version)} of ${namespace}, as after a restore or a fail-over; ` +
+      `the store has lost version ${String(this.release.version)} of ${namespace}, as after a restore or a failover; ` +
       `publish again what is missing (keys that differ: ${keys.join(', ') || 'none'})`;
     report(
       new ConfigError('CONFIG_HISTORY_CHANGED', message),

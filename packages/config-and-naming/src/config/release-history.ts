@@ -286,8 +286,8 @@ export class ReleaseHistory {
 export function foreignError(namespace: string): ConfigError {
   return new ConfigError(
     'CONFIG_HISTORY_CHANGED',
-    `the store has another history of ${namespace} than this service: it is somebody else's, or was emptied and begun anew. ` +
-      "Check the backend's address; if it is right, call reconcile('service') or reconcile('store') to keep those values",
+    `the store has another history of ${namespace} than this service: it is somebody else's, or was emptied and started again. ` +
+      "Check the backend's connection URL; if it is correct, call reconcile('service') or reconcile('store') to keep those values",
   );
 }
 

@@ -284,7 +284,7 @@ class FollowedNaming implements Naming {
     if (event.type === 'resync' && event.diverged === true)
       this.#report(
         new ConfigError('CONFIG_HISTORY_CHANGED', `${this.#backend.name} was emptied, set back or replaced`),
-        'the registry is read anew, and living instances register again',
+        'the registry is reloaded, and living instances register again',
       );
     this.#notify(event);
     // Instances of an old copy that are missing now have been gone for as long as anybody knows.

@@ -36,7 +36,7 @@ async function request(given: Given, where: string, signal: AbortSignal, body?: 
     throw new InvalidOptionError(
       '--url',
       url,
-      'an address with http:// or https://, or else QUORATE_CONFIG_URL set',
+      'a URL with http:// or https://, or else QUORATE_CONFIG_URL set',
     );
   // `fetch` refuses these too, with errors that quote them.
   const { username, password } = new URL(url);

@@ -141,7 +141,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
     publish: {
       summary:
         'Publishes several values together. Other keys keep theirs.\n' +
-        'With --share it is a trial: go on with widen, promote or abort.',
+        'With --share it is a trial: continue with widen, promote or abort.',
       options: {
         namespace,
         values: { value: 'JSON', kind: 'filter', required: true, help: 'an object, such as {"limit":20}' },

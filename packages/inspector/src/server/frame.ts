@@ -15,7 +15,7 @@ export function frameReader(
   const { panels, service, traceUrl } = options;
   if (service !== undefined) identifierOption('service', service);
   if (traceUrl !== undefined && (typeof traceUrl !== 'string' || !/^https?:\/\/.*\{traceId\}/.test(traceUrl)))
-    throw new InvalidOptionError('traceUrl', traceUrl, 'an http or https address that contains {traceId}');
+    throw new InvalidOptionError('traceUrl', traceUrl, 'an http or https URL that contains {traceId}');
   const isUsed = (panel: Panel): Promise<boolean> =>
     withDeadline(
       runtime,

@@ -68,7 +68,7 @@ export const jobCommands: Readonly<Record<string, CliCommand>> = {
   resume: action(
     'resume',
     'resumed',
-    'Goes on with the next tick. The ticks of the pause are recorded as skipped.',
+    'Resumes with the next tick. The ticks of the pause are recorded as skipped.',
   ),
   remove: action('remove', 'removed', 'Forgets a job that no process has any more, and its runs.'),
 };

@@ -110,13 +110,13 @@ const show: CliCommand = {
 };
 
 const retry: CliCommand = {
-  summary: 'Puts a dead message back to its place, so that it is tried again and its key goes on.',
+  summary: 'Puts a dead message back in its position, so that it is tried again and its key continues.',
   options: { ...database, id },
   run: (values) => onDead(values, (db, wanted) => redrive(db, [wanted]), 'retried'),
 };
 
 const skip: CliCommand = {
-  summary: 'Deletes a dead message for good, so that its key goes on without it.',
+  summary: 'Deletes a dead message for good, so that its key continues without it.',
   options: {
     ...database,
     id,

@@ -50,7 +50,7 @@ export function pausedTopics(db: CommandDatabase): Promise<string[]> {
 /** The commands by their names. */
 export const topicCommands: Readonly<Record<string, CliCommand>> = {
   pause: action('pause', 'Stops the handling of a topic in all relays within seconds. Its messages wait.'),
-  resume: action('resume', 'Goes on with a paused topic.'),
+  resume: action('resume', 'Resumes a paused topic.'),
   remove: {
     summary: 'Removes a message that waits. Answers removed, running or missing.',
     options: {

@@ -85,5 +85,5 @@ function warnOfGap({ topic, key, expected, received }: KeyGap, report: ErrorRepo
     `messages ${expected} to ${received - 1} of ${describeValue(topic)} with key ${describeValue(key)} are missing; ` +
     'give the inbox an onGap to act on it';
   if (report === undefined) process.emitWarning(text, { code: 'KEY_GAP' });
-  else report(new OutboxError('KEY_GAP', text), 'an inbox goes on without some messages');
+  else report(new OutboxError('KEY_GAP', text), 'an inbox continues without some messages');
 }

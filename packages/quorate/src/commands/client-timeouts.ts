@@ -56,6 +56,6 @@ export function clientTimeouts(clients: readonly ExportedClient[]): Finding {
   return finding(
     found.join(', ') || 'no client needs one',
     advice.size === 0 ? 'ok' : 'fail',
-    `${[...advice].join(', and ')}: otherwise a silent connection is not replaced after a fail-over`,
+    `${[...advice].join(', and ')}: otherwise a silent connection is not replaced after a failover`,
   );
 }

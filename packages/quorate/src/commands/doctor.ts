@@ -25,7 +25,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
   const findings: Record<string, Finding> = {};
   const command: CliCommand = {
     summary:
-      'Checks servers against what each part needs, and says how to mend them. It changes nothing. Connect as the service does.\n' +
+      'Checks servers against what each part needs, and says how to fix them. It changes nothing. Connect as the service does.\n' +
       'A "note" matters only for the parts that it names; a "fail" ends the command with 1.',
     options: {
       ...DATABASE_OPTIONS,
@@ -38,7 +38,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
     },
     async run({ database = '', schema, part, redis, clients, json }) {
       // Without an address, the client would check a server on this machine.
-      if (redis === '') throw new InvalidOptionError('--redis', redis, 'an address that is not empty');
+      if (redis === '') throw new InvalidOptionError('--redis', redis, 'a connection URL that is not empty');
       await using opened = await (isMongoUrl(database) ? checksOfMongo : checksOfSql)(database, schema, part);
       const { checks } = opened;
       if (redis !== undefined) Object.assign(checks, redisChecks(redis, CHECK_TIMEOUT_MS));

@@ -86,7 +86,7 @@ export function mongoChecks(database: MongoDatabase): Record<string, Check> {
     'write concern'() {
       const w = db.writeConcern?.w;
       const mend =
-        'an election can take back your own commits, and their events with them; add w=majority to the address';
+        'an election can take back your own commits, and their events with them; add w=majority to the connection URL';
       const found = w === undefined ? "the server's default" : `w=${w}`;
       return Promise.resolve(finding(found, w === undefined || w === 'majority' ? 'ok' : 'note', mend));
     },

@@ -17,13 +17,13 @@ export async function openMongo(
 ): Promise<OpenedMongo> {
   const { schema, sharded } = options;
   if (schema !== undefined)
-    throw new InvalidOptionError('--schema', schema, 'left out on MongoDB; name the database in the address');
+    throw new InvalidOptionError('--schema', schema, 'left out on MongoDB; name the database in the connection URL');
   // The address may hold a password.
   if (!/^[^/]+\/\/[^/]+\/[^?]/.test(url))
     throw new InvalidOptionError(
       '--database',
       'mongodb:…',
-      'an address with the name of a database, such as mongodb://host/shop',
+      'a connection URL with the name of a database, such as mongodb://host/shop',
     );
   const { MongoClient } = await import('mongodb').catch((cause: unknown) => {
     if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;

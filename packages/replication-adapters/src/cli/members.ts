@@ -101,7 +101,7 @@ function reasonToGoOn(node: string, error: unknown): string {
   if (code === 'NO_HANDLER')
     return `${node} does not run this group (check --group), runs an earlier release, or is in the mode consensus without the option transport`;
   if (error instanceof TransportError && !error.definite) {
-    const message = `${node} did not answer, and a change may go on without it; run the command again`;
+    const message = `${node} did not answer, and a change may continue without it; run the command again`;
     throw new QuorateError('UNKNOWN_OUTCOME', message, { cause: error });
   }
   const isElsewhere = ['DEADLINE_EXCEEDED', 'NO_PRIMARY', 'NOT_A_MEMBER'].includes(code);

@@ -38,7 +38,7 @@ export const BACKUP_FLAGS: Readonly<Record<string, CliOption>> = {
     required: true,
     help: "a folder, or s3://BUCKET/PREFIX with the AWS SDK's usual variables",
   },
-  's3-endpoint': { value: 'URL', kind: 'address', help: 'the address of an S3-compatible server' },
+  's3-endpoint': { value: 'URL', kind: 'address', help: 'the URL of an S3-compatible server' },
 };
 
 /** Runs `work` on a store. Unless `mayBeNew`, a store that was never written is taken for a mistyped name. */
@@ -117,6 +117,6 @@ async function library<T>(name: string, loading: Promise<T>): Promise<T> {
     return await loading;
   } catch (cause) {
     if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;
-    throw new QuorateError('DRIVER_MISSING', `this address needs a driver: npm install ${name}`, { cause });
+    throw new QuorateError('DRIVER_MISSING', `this URL needs a driver: npm install ${name}`, { cause });
   }
 }

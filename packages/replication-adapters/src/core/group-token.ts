@@ -18,7 +18,7 @@ export function splitToken(token: string): { readonly place: string; readonly or
 export function foreignToken(token: string): ReplicationError {
   return new ReplicationError(
     'TOKEN_LOST',
-    `${JSON.stringify(token)} is a token of another group, or of this one before it began anew; go on without the token`,
+    `${JSON.stringify(token)} is a token of another group, or of this one before it started over; continue without the token`,
   );
 }
 
@@ -26,6 +26,6 @@ export function foreignToken(token: string): ReplicationError {
 export function foreignVersion(version: string): ReplicationError {
   return new ReplicationError(
     'VERSION_CONFLICT',
-    `${JSON.stringify(version)} is a version of another group, or of this one before it began anew; read the key again`,
+    `${JSON.stringify(version)} is a version of another group, or of this one before it started over; read the key again`,
   );
 }

@@ -127,6 +127,6 @@ function replicasBehind(): Error {
   return new QuorateError(
     'REPLICAS_BEHIND',
     `too few replicas have stored anything for ${String(ORDINARY_MS)} ms, so the latest writes would not survive a ` +
-      'fail-over. status().lag names the replicas, and their own health() says why',
+      'failover. status().lag names the replicas, and their own health() says why',
   );
 }

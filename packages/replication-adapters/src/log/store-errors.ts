@@ -62,6 +62,6 @@ export function onlyStoreLost(): ReplicationError {
   return new ReplicationError(
     'STORE_DIVERGED',
     'the store has lost acknowledged writes, and the group has no other member to copy them from. Restore a backup, ' +
-      'or go on with what is left; then start the node again',
+      'or continue with what is left; then start the node again',
   );
 }

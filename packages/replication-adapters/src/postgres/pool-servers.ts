@@ -32,7 +32,7 @@ export class PoolServers {
       new QuorateError(
         'REPLICAS_SHARE_POOL',
         `${this.#pool} of readYourWrites reaches more than one server, so a read with a token can miss its write; ` +
-          "give each replica a pool of its own, with the replica's address instead of a reader endpoint or a load balancer",
+          "give each replica a pool of its own, with the replica's connection URL instead of a reader endpoint or a load balancer",
       ),
     );
   }

@@ -136,7 +136,7 @@ export class PrimaryNode<T> {
     return new ReplicationError(
       'HANDOVER_INCOMPLETE',
       `too few replicas have the entries after ${String(commit)}, up to ${String(this.#log.last.seq)}. They stay in the store ` +
-        `of ${this.#group.self}; if a fail-over takes them back, they go to its onLostWrites`,
+        `of ${this.#group.self}; if a failover takes them back, they go to its onLostWrites`,
     );
   }
 

@@ -323,7 +323,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
       if (last.epoch > token.epoch && (await fromStore(log.at(token.seq), signal))?.epoch !== token.epoch) {
         throw new ReplicationError(
           'TOKEN_LOST',
-          `a fail-over took back the write that ${formatToken(token)} stands for; go on without the token`,
+          `a failover took back the write that ${formatToken(token)} stands for; continue without the token`,
         );
       }
       if (last.epoch >= token.epoch && last.seq >= token.seq && log.complete) return;

@@ -45,7 +45,7 @@ export class UnknownOptions {
     const names = Object.keys(known);
     const meant = name === undefined ? undefined : nearestName(name, names);
     const guess = meant === undefined ? '.' : `; did you mean ${meant}?`;
-    const message = `the call went on, but ${mistake}${guess} Its options are ${names.join(', ')}`;
+    const message = `the call continued, but ${mistake}${guess} Its options are ${names.join(', ')}`;
     this.#report(new QuorateError('UNKNOWN_OPTION', message), `${call} ignored an option`);
   }
 }

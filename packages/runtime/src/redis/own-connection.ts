@@ -4,7 +4,7 @@ import type { Driver, Line } from './driver.js';
 import { RedisError } from './error.js';
 import { explainRefusal, isReplicaRefusal, observeErrors } from './refusals.js';
 
-const FAILOVER_ADVICE = 'the connection is replaced; if this goes on, make the address lead to the primary';
+const FAILOVER_ADVICE = 'the connection is replaced; if this continues, make the address lead to the primary';
 /** A refusal after so long without one belongs to another failover, whose backoff starts again. */
 const CALM_MS = 30_000;
 

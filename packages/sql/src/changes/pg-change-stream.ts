@@ -221,7 +221,7 @@ class SlotReader {
 
     if (!hasNone || confirmed !== 'missing') {
       if (!snapshot) throw lostSlot(slot, why);
-      report(new PgChangesError('COPY_OUTDATED', why), `slot ${slot} cannot go on, and a new copy begins`);
+      report(new PgChangesError('COPY_OUTDATED', why), `slot ${slot} cannot resume, and a new copy begins`);
     }
     // A consumer without a checkpoint may refuse the copy, and then the slot stays for the one that it belongs to.
     if (text !== undefined) await dropSlot(session, slot);

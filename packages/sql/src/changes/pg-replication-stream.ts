@@ -59,7 +59,7 @@ interface StreamStart {
 export class OutdatedError extends Error {}
 /** The reason when the server lacks transactions that the consumer got. */
 export const SET_BACK =
-  'the server went back in time, as after a restore or a fail-over to a standby that was behind';
+  'the server went back in time, as after a restore or a failover to a standby that was behind';
 
 const STATUS_MS = 10_000;
 /** A consumer that is behind loses no more progress than this with its connection. */

@@ -122,7 +122,7 @@ async function replyIn(
     const hasJustEnded =
       found.endedMs === undefined && (await observers.run(found.id))?.endedMs !== undefined;
     if (hasJustEnded) return { elsewhere: place };
-    throw noReply('it no longer has the request, as after a fail-over; send it again');
+    throw noReply('it no longer has the request, as after a failover; send it again');
   }
 
   const wait = at < 0 ? undefined : waits.find(({ message }) => message === place.message + at);

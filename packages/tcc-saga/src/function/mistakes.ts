@@ -19,7 +19,7 @@ export function untilDeployed(mistake: Error): string {
 export function failedAfterPivot(cause: unknown): Error {
   return new TccSagaError(
     'FAILED_AFTER_PIVOT',
-    `the function threw after its pivot, where the saga cannot turn back; deploy code that goes on. The error: ${describeError(cause)}`,
+    `the function threw after its pivot, where the saga cannot compensate; deploy code that continues. The error: ${describeError(cause)}`,
     { cause },
   );
 }

@@ -62,11 +62,11 @@ export function linesOfInstance(instance: Instance): string[] {
     ...(instance.labels === undefined ? [] : [`  labels: ${labelTexts(instance.labels).join(', ')}`]),
     ...(instance.state === undefined ? [] : [`  state: ${codec.encode('state', instance.state).text}`]),
     ...(error === undefined ? [] : [`  ${error}`]),
-    ...(instance.continuedAs === undefined ? [] : [`  went on as ${instance.continuedAs}`]),
+    ...(instance.continuedAs === undefined ? [] : [`  continued as ${instance.continuedAs}`]),
     ...(instance.queued === true ? ['  waits for its turn'] : []),
     ...(nextRunAt === undefined || status === 'stuck' || instance.queued === true
       ? []
-      : [`  goes on at ${nextRunAt.toISOString()}`]),
+      : [`  continues at ${nextRunAt.toISOString()}`]),
   ];
 }
 

@@ -78,7 +78,7 @@ export class TcpDiagnosis {
     this.#problems.solved(SELF_CHECK);
     if (this.#isStarted) this.start();
     if (fault === undefined) return;
-    const message = `a peer with this node's settings would refuse its new certificate at the next connection: ${fault}; pass a right one to setTls`;
+    const message = `a peer with this node's settings would refuse its new certificate at the next connection: ${fault}; pass a valid one to setTls`;
     this.#problems.failed(SELF_CHECK, new TransportError('UNAUTHENTICATED', message, { definite: true }));
   }
 

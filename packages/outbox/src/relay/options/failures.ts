@@ -34,7 +34,7 @@ export class Failures {
   /** The database was replaced while messages were in flight. */
   replaced(error: unknown): void {
     outboxEvents.error.publish({ owner: this.#owner, during: 'settle', error });
-    this.report(error, 'the relay drops the messages in flight, and goes on from the tables');
+    this.report(error, 'the relay drops the messages in flight, and continues from the tables');
   }
 
   /** Messages failed. An error that several share, as when a broker is down, is reported once. */

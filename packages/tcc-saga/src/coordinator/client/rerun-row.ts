@@ -25,7 +25,7 @@ export async function rerunRow(
   if (!isSagaOver(record.status))
     throw new TccSagaError(
       'SAGA_NOT_ENDED',
-      `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
+      `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is unfinished`,
     );
   if (ended.record.erased) throw erasedError(id);
   const isFunction = shape === FUNCTION_SHAPE;

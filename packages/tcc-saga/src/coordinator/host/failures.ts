@@ -101,7 +101,7 @@ export class Failures {
 
   progressNotStored(id: string, error: unknown): void {
     this.#publish('store', error, id);
-    this.#report(error, 'the progress of a step was not stored, and the step goes on');
+    this.#report(error, 'the progress of a step was not stored, and the step continues');
   }
 
   /** A run has stopped, because another process may have its instance. The text names no id, so that an outage is one warning. */
@@ -125,7 +125,7 @@ export class Failures {
   /** Somebody waits for an instance that no coordinator takes up. */
   unclaimed(id: string, error: unknown): void {
     this.#publish('wait', error, id);
-    this.#report(error, 'a wait for the end of a saga goes on');
+    this.#report(error, 'a wait for the end of a saga continues');
   }
 
   /** The listener of an idle coordinator cannot connect. */

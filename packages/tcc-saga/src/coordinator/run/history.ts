@@ -25,7 +25,7 @@ import type { RunHost } from '../host/run-host.js';
 const mayHaveLostCommits = (): TccSagaError =>
   new TccSagaError(
     'SAGA_HISTORY_LOST',
-    'the database has restarted or failed over, and may have lost its last commits; sagas go on from what it has, and repeat the steps that were in flight',
+    'the database has restarted or failed over, and may have lost its last commits; sagas continue from what it has, and repeat the steps that were in flight',
   );
 
 /** A run at the moment when the store refused it. */
@@ -102,7 +102,7 @@ export class History {
     if (found === undefined || !(isSame || hadLease))
       return new TccSagaError(
         'SAGA_HISTORY_LOST',
-        `the database no longer has saga ${describeValue(id)}, as after a fail-over to a standby that lagged; undo by hand what its steps did in other services, unless it has ended and was pruned`,
+        `the database no longer has saga ${describeValue(id)}, as after a failover to a standby that lagged; undo by hand what its steps did in other services, unless it has ended and was pruned`,
       );
     if (found.endedMs !== undefined) return forcedOf(readMail(found.mail)) && 'forced';
     const identity = identityOf(found);

@@ -464,5 +464,5 @@ function unstorableIn(record: SagaRecord, run: Run): string | undefined {
     return `${UNSTORABLE}: ${error}; the step ${name} is repeated until it succeeds or is skipped`;
   if (isConflictText(error) || error.startsWith('NON_RETRYABLE'))
     return `${UNSTORABLE}: ${error}; the step ${name} waits for a retry or a skip`;
-  return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
+  return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to continue without its result, retry it, or cancel the saga`;
 }
