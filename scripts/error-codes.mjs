@@ -29,11 +29,18 @@ const rows = readdirSync(join(root, 'packages'))
     ]),
   )
   .sort(([a], [b]) => a.split('`')[1].localeCompare(b.split('`')[1], 'en'));
+/** Packages that mean the same by a code share its row. */
+const merged = new Map();
+for (const [link, name, meaning] of rows) {
+  const key = `${link.split('`')[1]} ${meaning}`;
+  const first = merged.get(key);
+  merged.set(key, first === undefined ? [link, name, meaning] : [first[0], `${first[1]}, ${name}`, meaning]);
+}
 await writeTable(
   join(root, 'docs/reference/errors.md'),
   'codes',
   ['Code', 'Package', 'Meaning'],
-  rows,
+  [...merged.values()],
   'generate:docs',
 );
 
