@@ -132,7 +132,11 @@ export async function withAnyDatabase<T>(
       'an SQL database; for MongoDB use the command quorate',
     );
   if (schema !== undefined)
-    throw new InvalidOptionError('--schema', schema, 'left out on MongoDB; name the database in the connection URL');
+    throw new InvalidOptionError(
+      '--schema',
+      schema,
+      'left out on MongoDB; name the database in the connection URL',
+    );
   return withMongo(url, workOnMongo);
 }
 

@@ -17,7 +17,11 @@ export async function openMongo(
 ): Promise<OpenedMongo> {
   const { schema, sharded } = options;
   if (schema !== undefined)
-    throw new InvalidOptionError('--schema', schema, 'left out on MongoDB; name the database in the connection URL');
+    throw new InvalidOptionError(
+      '--schema',
+      schema,
+      'left out on MongoDB; name the database in the connection URL',
+    );
   // The address may hold a password.
   if (!/^[^/]+\/\/[^/]+\/[^?]/.test(url))
     throw new InvalidOptionError(
