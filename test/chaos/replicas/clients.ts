@@ -40,6 +40,8 @@ interface Parts {
 export const acknowledgesAlone = (mode: Mode): boolean => mode === 'multi-primary' || mode === 'causal';
 
 export class Clients {
+  /** The members that are out of the load balancer. The steady load leaves them alone. */
+  readonly withdrawn = new Set<string>();
   readonly #parts: Parts;
   #isActive = false;
   #acknowledged = 0;
@@ -99,7 +101,7 @@ export class Clients {
     const { group, changes } = this.#parts;
     while (this.#isActive) {
       const node = group.members[index];
-      if (node !== undefined && group.isRunning(node)) {
+      if (node !== undefined && group.isRunning(node) && !this.withdrawn.has(node)) {
         const length = this.#acknowledged < this.#wanted ? FULL_BATCH : SMALL_BATCH;
         const batch = Array.from({ length }, () => changes.next());
         const failed = await this.#send(node, batch);
@@ -113,7 +115,7 @@ export class Clients {
     const { group, ledger, changes, report } = this.#parts;
     for (let turn = 0; this.#isActive; turn++) {
       const node = group.judged[turn % group.judged.length];
-      if (node !== undefined && group.isRunning(node)) {
+      if (node !== undefined && group.isRunning(node) && !this.withdrawn.has(node)) {
         const { level, ...promise } = this.#levelFor(node, turn);
         const scan = await this.scan(node, changes.prefix(), level);
         const problems = scan === undefined ? [] : ledger.judge({ ...scan, ...promise });
