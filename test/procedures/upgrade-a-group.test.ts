@@ -9,7 +9,7 @@ procedure('docs/guides/cluster-upgrades.md#upgrade-one-member-at-a-time');
 const programs = new Programs();
 afterAll(() => programs[Symbol.dispose]());
 
-it.each(['primary', 'consensus'] as const)(
+it.each(['primary', 'quorum', 'consensus', 'causal', 'multi-primary'] as const)(
   'in the mode %s, a group leaves the last release',
   async (mode) => {
     const [old, current] = [await programs.storeNodeOfLastRelease(), await programs.storeNode()];
