@@ -4,15 +4,15 @@ import type { TableName } from './entries.js';
 import { Tokens } from './tokens.js';
 
 /** The change that a foreign key makes to a child. */
-type Action = 'cascade' | 'set null' | 'none';
+type DeclaredAction = 'cascade' | 'set null' | 'none';
 
 /** A foreign key. */
 export interface DeclaredKey {
   readonly columns: readonly string[];
   readonly parent: TableName;
   readonly parentColumns: readonly string[];
-  readonly onDelete: Action;
-  readonly onUpdate: Action;
+  readonly onDelete: DeclaredAction;
+  readonly onUpdate: DeclaredAction;
 }
 
 /** The server writes strings in single quotes and with backslashes, whatever the `sql_mode`. */
@@ -38,7 +38,7 @@ export function foreignKeysOf(createTable: string, schema: string): DeclaredKey[
     if (columns === undefined || parent === undefined || parentColumns?.length !== columns.length)
       throw notUnderstood(createTable);
     if (tokens.accept('match')) tokens.take();
-    const actions: Record<string, Action> = {};
+    const actions: Record<string, DeclaredAction> = {};
     while (tokens.accept('on')) {
       const [event, action] = [tokens.take().key, tokens.take().key];
       if (action === 'set' || action === 'no') tokens.take();

@@ -6,7 +6,7 @@ import { readPosition, relationOf } from '../mysql/position.js';
 import { describeTypes } from '../mysql/table-graph.js';
 import { tablePath } from '../tables/table-layout.js';
 import { Table } from '../tables/table.js';
-import { type Followed, foreignKeyObstacles } from '../targets/copy-keys.js';
+import { type Followed, foreignKeyObstacles } from '../targets/copy-foreign-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
 import {
   collationsFor,

@@ -4,7 +4,7 @@ import type { ServerDialect } from '@quorate/sql';
 import type { SourceTable } from '../contract.js';
 import type { Table } from '../tables/table.js';
 import { hasDate } from '../tables/type-pairs.js';
-import type { Followed } from '../targets/copy-keys.js';
+import type { Followed } from '../targets/copy-foreign-keys.js';
 import { bytesWarnings, sourceTypeOf } from '../targets/value-guard.js';
 import type { MysqlColumn } from './mysql-ddl.js';
 

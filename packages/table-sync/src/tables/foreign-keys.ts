@@ -1,5 +1,6 @@
 /** The foreign keys to and from a table, with their columns and indexes. */
 import { quoteIdentifier, type SqlConnection } from '@quorate/sql';
+import { readMysqlForeignKeys } from './mysql-foreign-keys.js';
 import { columnNames, tablePath } from './table-layout.js';
 import type { Table } from './table.js';
 
@@ -47,38 +48,6 @@ const POSTGRES_CHANGING = `
     'ownColumns', ${columnNames('k.conrelid', 'k.conkey')}, 'columns', ${columnNames('k.confrelid', 'k.confkey')})::text as found
   from pg_constraint k where k.conrelid = $1::text::oid and k.contype = 'f'`;
 
-interface MysqlKey extends Pick<ForeignKey, 'table' | 'ownColumns' | 'columns'> {
-  readonly parent: string;
-  readonly deleteRule: string;
-  readonly updateRule: string;
-}
-
-/** Reads the keys that a table has (`table_name`), or those that refer to it. */
-async function mysqlKeys(
-  tx: SqlConnection,
-  { naming }: Table,
-  side: 'table_name' | 'referenced_table_name',
-): Promise<MysqlKey[]> {
-  const select = async (view: string, columns: readonly string[], order: string): Promise<string[][]> => {
-    const list = ['table_name', 'constraint_name', ...columns].map(
-      (name, at) => `convert(${name} using utf8mb4) as c${at}`,
-    );
-    const sql = `select ${list.join(', ')} from information_schema.${view}
-      where ${view === 'key_column_usage' ? 'table' : 'constraint'}_schema = coalesce(?, database()) and ${side} = ? order by ${order}`;
-    const { rows } = await tx.query(sql, [naming.schema ?? null, naming.table]);
-    return rows.map((row) => Object.values(row).map(String));
-  };
-  const rules = ['referenced_table_name', 'delete_rule', 'update_rule'];
-  const keys = await select('referential_constraints', rules, 'constraint_name');
-  const all = await select('key_column_usage', ['column_name', 'referenced_column_name'], 'ordinal_position');
-  return keys.map(([table = '', name, parent = '', deleteRule = '', updateRule = '']) => {
-    const pairs = all.filter((pair) => pair[0] === table && pair[1] === name);
-    const ownColumns = pairs.map(([, , own = '']) => own);
-    const columns = pairs.map(([, , , referred = '']) => referred);
-    return { table, parent, ownColumns, columns, deleteRule, updateRule };
-  });
-}
-
 /** Reads the keys that refer to a table. In MySQL, those of other databases are left out. */
 export async function foreignKeysTo(tx: SqlConnection, parent: Table): Promise<ForeignKey[]> {
   const { layout, naming } = parent;
@@ -87,11 +56,15 @@ export async function foreignKeysTo(tx: SqlConnection, parent: Table): Promise<F
     const { rows } = await tx.query<{ found: string }>(POSTGRES, [layout.id]);
     return rows.map(({ found }) => JSON.parse(found) as ForeignKey);
   }
-  const keys = await mysqlKeys(tx, parent, 'referenced_table_name');
+  const schema = naming.schema ?? null;
+  const { keys } = await readMysqlForeignKeys(tx, schema, {
+    side: 'referenced_table_name',
+    table: naming.table,
+  });
   return keys.map(({ table, ownColumns, columns, deleteRule }) => ({
     id: table,
     table,
-    schema: naming.schema ?? null,
+    schema,
     ownColumns,
     columns,
     cascades: deleteRule === 'CASCADE',
@@ -100,12 +73,15 @@ export async function foreignKeysTo(tx: SqlConnection, parent: Table): Promise<F
 }
 
 /** Reads the keys that a table has. */
-export async function changingKeysOf(tx: SqlConnection, table: Table): Promise<ChangingKey[]> {
+export async function changingKeysOf(tx: SqlConnection, { layout, naming }: Table): Promise<ChangingKey[]> {
   if (tx.dialect === 'postgres') {
-    const { rows } = await tx.query<{ found: string }>(POSTGRES_CHANGING, [table.layout.id]);
+    const { rows } = await tx.query<{ found: string }>(POSTGRES_CHANGING, [layout.id]);
     return rows.map(({ found }) => JSON.parse(found) as ChangingKey);
   }
-  const keys = await mysqlKeys(tx, table, 'table_name');
+  const { keys } = await readMysqlForeignKeys(tx, naming.schema ?? null, {
+    side: 'table_name',
+    table: naming.table,
+  });
   return keys.map(({ parent, ownColumns, columns, deleteRule, updateRule }) => ({
     parent,
     ownColumns,

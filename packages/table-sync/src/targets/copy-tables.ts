@@ -4,7 +4,7 @@ import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
-import type { Followed } from './copy-keys.js';
+import type { Followed } from './copy-foreign-keys.js';
 import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
 import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';

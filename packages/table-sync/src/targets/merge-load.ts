@@ -8,7 +8,7 @@ import { isCyclic } from './replay-log.js';
 import type { Column } from '../tables/columns.js';
 import { listOf } from '../tables/statements.js';
 import type { Table } from '../tables/table.js';
-import { type CopyKeys, staysInKey } from './copy-keys.js';
+import { type CopyForeignKeys, staysInKey } from './copy-foreign-keys.js';
 import { differ, isDeleted, type LoadedTable, sameKey } from './loaded-table.js';
 import { makeRoom } from './make-room.js';
 import { blaming, isRefusal } from './refusals.js';
@@ -21,7 +21,7 @@ export async function mergeLoad(
   tx: SqlTransaction,
   loaded: readonly LoadedTable[],
   all: readonly Table[],
-  keys?: CopyKeys,
+  keys?: CopyForeignKeys,
 ): Promise<Table[]> {
   if (loaded.length === 0) return [];
   const merge = (on: SqlConnection, tables = loaded): Promise<Table[]> =>
@@ -155,7 +155,7 @@ async function mergeInMysql(
   tx: SqlConnection,
   loaded: readonly LoadedTable[],
   all: readonly Table[],
-  keys: CopyKeys | undefined,
+  keys: CopyForeignKeys | undefined,
 ): Promise<Table[]> {
   const isInner = (table: Table): boolean =>
     keys === undefined
@@ -226,7 +226,7 @@ async function mergeInMysql(
 async function detachDeleted(
   tx: SqlConnection,
   loaded: readonly LoadedTable[],
-  keys: CopyKeys,
+  keys: CopyForeignKeys,
 ): Promise<void> {
   for (const [index, { table, deletions }] of loaded.entries()) {
     const backwards = keys

@@ -8,13 +8,13 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlTransaction } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import { comparableSql } from '../tables/columns.js';
-import type { CatalogKey } from '../tables/key-catalog.js';
+import type { CatalogKey } from '../tables/foreign-key-catalog.js';
 import { verb } from '../tables/statements.js';
 import { tablePath } from '../tables/table-layout.js';
 import { keyOf } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
 import { createInMysql } from '../tables/temporary-tables.js';
-import { type CopyKeys, coversKey, type InnerKey, refers, staysInKey } from './copy-keys.js';
+import { type CopyForeignKeys, coversKey, type InnerKey, refers, staysInKey } from './copy-foreign-keys.js';
 import { spelledColumns } from './key-spelling.js';
 import { differ, type LoadedTable, sameKey } from './loaded-table.js';
 import { mergeLoad } from './merge-load.js';
@@ -52,7 +52,7 @@ export async function mergeStates(
   tx: SqlTransaction,
   round: readonly RoundTable[],
   all: readonly Table[],
-  keys: CopyKeys,
+  keys: CopyForeignKeys,
 ): Promise<void> {
   const isPostgres = tx.dialect === 'postgres';
   for (const one of round) await narrow(tx, one);

@@ -12,7 +12,7 @@ import { isForeignKeyViolation, isUniqueViolation, type SqlRow, sqlStateOf } fro
 import type { ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { OutboxError, WriteRefusedError } from '../errors.js';
 import type { Table } from '../tables/table.js';
-import { CopyKeys } from './copy-keys.js';
+import { CopyForeignKeys } from './copy-foreign-keys.js';
 import { CopyTables } from './copy-tables.js';
 import type { Describe } from './copy-writer.js';
 import { withExactKeys } from './key-spelling.js';
@@ -31,7 +31,7 @@ type Batch = ChangeBatch<SqlRow>;
 /** One reading of the catalog, which has no obstacles. */
 interface Catalog {
   readonly copy: CopyTables;
-  readonly keys: CopyKeys;
+  readonly keys: CopyForeignKeys;
 }
 
 /** The last reading, which the transactions of a target share. */
@@ -185,7 +185,7 @@ class RoundWriter implements Writer {
   }
 
   async #adopt(copy: CopyTables, batch: Batch): Promise<Catalog> {
-    const keys = await CopyKeys.read(this.writing.tx, copy.followed());
+    const keys = await CopyForeignKeys.read(this.writing.tx, copy.followed());
     const [obstacle] = keys.obstacles();
     if (obstacle !== undefined) throw refused(obstacle, []);
     await checkRecords(this.writing, copy, batch);

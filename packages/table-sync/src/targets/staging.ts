@@ -5,7 +5,7 @@ import { unreadText } from '@quorate/sql/internal';
 import { bulkInsert } from '../tables/bulk-insert.js';
 import { clearTables } from '../tables/clear-tables.js';
 import type { ChangeBatch } from '../contract.js';
-import type { CopyKeys } from './copy-keys.js';
+import type { CopyForeignKeys } from './copy-foreign-keys.js';
 import type { CopyTables } from './copy-tables.js';
 import { idOf } from '../tables/log-table.js';
 import { type LoadedTable, sameKey } from './loaded-table.js';
@@ -202,7 +202,7 @@ export class Staging {
     tx: SqlTransaction,
     copy: CopyTables,
     whole: readonly string[],
-    keys: CopyKeys,
+    keys: CopyForeignKeys,
   ): Promise<void> {
     const round: RoundTable[] = [];
     for (const one of this.#loaded(copy)) {

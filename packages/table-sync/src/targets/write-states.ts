@@ -18,7 +18,7 @@ import {
   overwriteRows,
 } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
-import { type CopyKeys, type InnerKey, refers } from './copy-keys.js';
+import { type CopyForeignKeys, type InnerKey, refers } from './copy-foreign-keys.js';
 import { spelledColumns } from './key-spelling.js';
 import { differ, sameKey } from './loaded-table.js';
 import { blaming } from './refusals.js';
@@ -41,7 +41,7 @@ interface States {
 export async function writeStates(
   tx: SqlConnection,
   byTable: ReadonlyMap<Table, Changes>,
-  keys: CopyKeys,
+  keys: CopyForeignKeys,
 ): Promise<void> {
   const isPostgres = tx.dialect === 'postgres';
   const all: States[] = [];

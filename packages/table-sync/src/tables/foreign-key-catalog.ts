@@ -1,5 +1,6 @@
 /** All foreign keys around some tables, read with a few statements however many tables there are. */
-import { quoteIdentifier, type SqlConnection, type SqlRow } from '@quorate/sql';
+import { quoteIdentifier, type SqlConnection } from '@quorate/sql';
+import { readMysqlForeignKeys } from './mysql-foreign-keys.js';
 import { columnNames, tablePath } from './table-layout.js';
 import type { Table } from './table.js';
 
@@ -47,12 +48,12 @@ const actionOf = (rule: string): Action => {
 };
 
 /** Reads the keys of PostgreSQL's database, or of the databases of MySQL that have one of `tables`. */
-export function readAllKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
+export function readForeignKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
   return tx.dialect === 'postgres' ? postgresKeys(tx, tables) : mysqlKeys(tx, tables);
 }
 
-/** A text that changes with the keys that {@link readAllKeys} finds in MySQL, and is cheaper. Empty for PostgreSQL. */
-export async function readKeyStamp(tx: SqlConnection, tables: readonly Table[]): Promise<string> {
+/** A text that changes with the keys that {@link readForeignKeys} finds in MySQL, and is cheaper. Empty for PostgreSQL. */
+export async function readForeignKeyStamp(tx: SqlConnection, tables: readonly Table[]): Promise<string> {
   let stamp = '';
   for (const schema of tx.dialect === 'mysql' ? schemasOf(tables) : []) {
     const parts = ['table_name', 'constraint_name', 'referenced_table_name', 'delete_rule', 'update_rule'];
@@ -89,54 +90,31 @@ async function postgresKeys(tx: SqlConnection, tables: readonly Table[]): Promis
 }
 
 async function mysqlKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
-  const keys: CatalogKey[] = [];
-  const texts = (row: SqlRow): string[] => Object.values(row).map(String);
-  const list = (...columns: string[]): string =>
-    columns.map((column, at) => `convert(${column} using utf8mb4) as c${at}`).join(', ');
+  const all: CatalogKey[] = [];
   for (const schema of schemasOf(tables)) {
-    const { rows: rules } = await tx.query(
-      `select ${list('constraint_schema', 'table_name', 'constraint_name', 'delete_rule', 'update_rule', 'database()', '@@lower_case_table_names')}
-       from information_schema.referential_constraints where constraint_schema = coalesce(?, database()) order by 2, 3`,
-      [schema],
-    );
-    if (rules[0] === undefined) continue;
-    const { rows: parts } = await tx.query(
-      `select ${list('table_name', 'constraint_name', 'column_name', 'referenced_table_schema', 'referenced_table_name', 'referenced_column_name')}
-       from information_schema.key_column_usage where table_schema = coalesce(?, database()) and referenced_table_name is not null
-       order by ordinal_position`,
-      [schema],
-    );
-    const pairsByKey = new Map<string, string[][]>();
-    for (const [table, name, ...pair] of parts.map(texts)) {
-      const id = JSON.stringify([table, name]);
-      pairsByKey.set(id, [...(pairsByKey.get(id) ?? []), pair]);
-    }
-    const [current = '', ignoresCase] = texts(rules[0]).slice(-2);
+    const { keys, currentSchema, ignoresCase } = await readMysqlForeignKeys(tx, schema);
     const idOf = (...names: string[]): string =>
-      JSON.stringify(ignoresCase === '0' ? names : names.map((name) => name.toLowerCase()));
-    const byId = new Map(tables.map((one) => [idOf(one.naming.schema ?? current, one.naming.table), one]));
-    const endOf = (database: string, name: string, names: readonly (string | undefined)[]): KeyEnd => {
+      JSON.stringify(ignoresCase ? names.map((name) => name.toLowerCase()) : names);
+    const byId = new Map(
+      tables.map((one) => [idOf(one.naming.schema ?? currentSchema, one.naming.table), one]),
+    );
+    const endOf = (database: string, name: string, names: readonly string[]): KeyEnd => {
       const table = byId.get(idOf(database, name));
       const columns = names.map(
-        (column = '') =>
+        (column) =>
           table?.layout.columns.find((own) => own.name.toLowerCase() === column.toLowerCase())?.quoted ??
           quoteIdentifier('mysql', column),
       );
       return { path: table?.path ?? tablePath('mysql', name, database), table, columns };
     };
-    for (const [database = '', table = '', name = '', onDelete = '', onUpdate = ''] of rules.map(texts)) {
-      const pairs = pairsByKey.get(JSON.stringify([table, name])) ?? [];
-      if (pairs[0] === undefined) continue;
-      const [, parentDatabase = '', parent = ''] = pairs[0];
-      const [own, referred] = [pairs.map((pair) => pair[0]), pairs.map((pair) => pair[3])];
-      keys.push({
-        name,
-        child: endOf(database, table, own),
-        parent: endOf(parentDatabase, parent, referred),
-        onDelete: actionOf(onDelete),
-        onUpdate: actionOf(onUpdate),
+    for (const key of keys.filter(({ columns }) => columns.length > 0))
+      all.push({
+        name: key.name,
+        child: endOf(key.schema, key.table, key.ownColumns),
+        parent: endOf(key.parentSchema, key.parent, key.columns),
+        onDelete: actionOf(key.deleteRule),
+        onUpdate: actionOf(key.updateRule),
       });
-    }
   }
-  return keys;
+  return all;
 }

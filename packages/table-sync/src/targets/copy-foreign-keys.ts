@@ -8,7 +8,12 @@ import type { SqlConnection } from '@quorate/sql';
 import type { SourceTable } from '../contract.js';
 import { OutboxError } from '../errors.js';
 import type { Column } from '../tables/columns.js';
-import { type CatalogKey, type KeyEnd, readAllKeys, readKeyStamp } from '../tables/key-catalog.js';
+import {
+  type CatalogKey,
+  type KeyEnd,
+  readForeignKeys,
+  readForeignKeyStamp,
+} from '../tables/foreign-key-catalog.js';
 import type { Table } from '../tables/table.js';
 
 /** A table of the copy, and its table of the source. */
@@ -46,7 +51,7 @@ export function refers(key: CatalogKey, child: string, parent: string, only?: re
 }
 
 /** One reading of the keys. */
-export class CopyKeys {
+export class CopyForeignKeys {
   readonly #filled: ReadonlyMap<Table, readonly Column[]>;
 
   private constructor(
@@ -64,15 +69,15 @@ export class CopyKeys {
     );
   }
 
-  static async read(tx: SqlConnection, followed: readonly Followed[]): Promise<CopyKeys> {
+  static async read(tx: SqlConnection, followed: readonly Followed[]): Promise<CopyForeignKeys> {
     const tables = followed.map(({ table }) => table);
-    const stamp = await readKeyStamp(tx, tables);
-    return new CopyKeys(await readAllKeys(tx, tables), stamp, followed);
+    const stamp = await readForeignKeyStamp(tx, tables);
+    return new CopyForeignKeys(await readForeignKeys(tx, tables), stamp, followed);
   }
 
   /** Whether MySQL still has these keys. In PostgreSQL, the stamps of the tables tell that. */
   async isCurrent(tx: SqlConnection): Promise<boolean> {
-    return (await readKeyStamp(tx, [...this.#filled.keys()])) === this.stamp;
+    return (await readForeignKeyStamp(tx, [...this.#filled.keys()])) === this.stamp;
   }
 
   /** The keys that a table has. */
@@ -149,5 +154,5 @@ export async function foreignKeyObstacles(
   tx: SqlConnection,
   followed: readonly Followed[],
 ): Promise<OutboxError[]> {
-  return (await CopyKeys.read(tx, followed)).obstacles();
+  return (await CopyForeignKeys.read(tx, followed)).obstacles();
 }
