@@ -23,7 +23,7 @@ describe('in MySQL', () => {
   ])('an end at %i with %i commits in flight proves transaction %i', (offset, committing, count) => {
     const timeline = three();
     timeline.advance({ place: at(offset), committing }, nothingIsOpen);
-    expect(timeline.safeCount).toBe(count);
+    expect(timeline.safeSequence).toBe(count);
   });
 
   it('a first position waits for the commits before it', () => {
@@ -37,41 +37,41 @@ describe('in MariaDB', () => {
   it('the start of a new file proves nothing until its checkpoint comes', () => {
     const timeline = three();
     timeline.advance({ place: at(250, 2), prepared: [] }, nothingIsOpen);
-    expect([timeline.safeCount, timeline.isHidden]).toEqual([0, false]);
+    expect([timeline.safeSequence, timeline.isHidden]).toEqual([0, false]);
     timeline.checkpoint('log.000002');
     timeline.advance({ place: at(290, 2), prepared: [] }, nothingIsOpen);
-    expect(timeline.safeCount).toBe(3);
+    expect(timeline.safeSequence).toBe(3);
   });
 
   it('a checkpoint event hides the transaction before it', () => {
     const timeline = three();
     timeline.advance({ place: at(340), prepared: [] }, nothingIsOpen);
-    expect([timeline.safeCount, timeline.isHidden]).toEqual([0, true]);
+    expect([timeline.safeSequence, timeline.isHidden]).toEqual([0, true]);
     timeline.advance({ place: at(300), prepared: [] }, nothingIsOpen);
-    expect([timeline.safeCount, timeline.isHidden]).toEqual([3, false]);
+    expect([timeline.safeSequence, timeline.isHidden]).toEqual([3, false]);
   });
 
   it('an xa commit is complete once its branch is no longer listed', () => {
     const timeline = three({ xid: 'x', isCommit: true });
     timeline.advance({ place: at(300), prepared: ['x'] }, nothingIsOpen);
-    expect(timeline.safeCount).toBe(1);
+    expect(timeline.safeSequence).toBe(1);
     timeline.advance({ place: at(300), prepared: [] }, nothingIsOpen);
-    expect(timeline.safeCount).toBe(3);
+    expect(timeline.safeSequence).toBe(3);
   });
 
   it('a branch that is prepared again under the same id holds nothing up', () => {
     const timeline = three({ xid: 'x', isCommit: true });
     timeline.add(at(400), at(300), { xid: 'x', isCommit: false });
     timeline.advance({ place: at(400), prepared: ['x'] }, () => true);
-    expect(timeline.safeCount).toBe(4);
+    expect(timeline.safeSequence).toBe(4);
   });
 
   it('a first position waits for the branches from before it, and not for later ones', () => {
     const timeline = new Timeline(at(4));
     timeline.add(at(100), undefined);
     timeline.advance({ place: at(100), prepared: ['old'] }, nothingIsOpen);
-    expect([timeline.safeCount, timeline.doubtful]).toEqual([-1, ['old']]);
+    expect([timeline.safeSequence, timeline.doubtful]).toEqual([-1, ['old']]);
     timeline.advance({ place: at(100), prepared: ['new'] }, nothingIsOpen);
-    expect(timeline.safeCount).toBe(1);
+    expect(timeline.safeSequence).toBe(1);
   });
 });

@@ -6,7 +6,7 @@ const COM_BINLOG_DUMP = 0x12;
  * same flag as the wish for heartbeats with offsets of 64 bits.
  */
 const FLAGS = 2;
-/** The offset of a file's first event. */
+/** The offset of a file's first event, which comes after four magic bytes. */
 export const FIRST_OFFSET = 4;
 
 /** The statement that prepares a connection for {@link dumpRequest}. A server with nothing to send then sends heartbeats. */

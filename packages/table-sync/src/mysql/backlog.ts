@@ -1,8 +1,9 @@
 /** Turns the entries of the log into the work of the next round, and checks that the log continues the stored position. Pure. */
+import { FIRST_OFFSET } from '../binlog/dump.js';
 import type { LogEntry, LogPosition, RowsEntry } from '../binlog/entries.js';
 import { Interruption, LogLost } from './interruptions.js';
 import { Pending } from './pending.js';
-import { comparePlaces, type Place, type Progress } from './position.js';
+import { comparePlaces, type FileOffset, type ResumePoints } from './position.js';
 import type { TableGraph } from './table-graph.js';
 import { type CommitProbe, Timeline } from './timeline.js';
 
@@ -10,11 +11,11 @@ import { type CommitProbe, Timeline } from './timeline.js';
 export interface BacklogOptions {
   readonly graph: TableGraph;
   /** The end of the log before the catalog was read. The catalog shows all migrations up to there, and maybe later ones. */
-  readonly cataloguedAt: Place;
+  readonly cataloguedAt: FileOffset;
   /** Whether a crash of the source keeps every commit. */
   readonly isDurable: boolean;
   /** The stored places, or the reason for reading all tables. Then reading begins with the file of `cataloguedAt`. */
-  readonly from: Progress | { readonly reason: string };
+  readonly from: ResumePoints | { readonly reason: string };
 }
 
 interface Branch {
@@ -30,15 +31,12 @@ interface Transaction {
   isRelevant: boolean;
 }
 
-/** The first event of a file comes after four magic bytes. */
-const FILE_START = 4;
-
 /** The log since the stored position. */
 export class Backlog {
   readonly pending = new Pending();
   readonly timeline: Timeline;
   /** The place at which reading begins. */
-  readonly start: Place;
+  readonly start: FileOffset;
   /** The number of the last complete transaction that concerns the copy. */
   lastChange = 0;
   readonly #options: BacklogOptions;
@@ -47,7 +45,7 @@ export class Backlog {
   #transaction: Transaction | undefined;
   #previous: LogPosition | undefined;
   /** Until the log has reached it: the place up to which only XA branches matter. */
-  #skipsTo: Place | undefined;
+  #skipsTo: FileOffset | undefined;
   /** Until the log has reached it: the stored place that it has to pass. */
   #expected: LogPosition | undefined;
 
@@ -55,7 +53,7 @@ export class Backlog {
     const { from, cataloguedAt } = options;
     this.#options = options;
     const isResumed = 'safe' in from;
-    const start = isResumed ? from.start : { file: cataloguedAt.file, offset: FILE_START, createdAt: 0 };
+    const start = isResumed ? from.start : { file: cataloguedAt.file, offset: FIRST_OFFSET, createdAt: 0 };
     this.start = start;
     this.timeline = new Timeline(start);
     this.#skipsTo = isResumed ? from.safe : cataloguedAt;
@@ -104,7 +102,7 @@ export class Backlog {
   }
 
   /** The places to store with a snapshot that began after the last `advance`. The log must have been read past the snapshot. */
-  progress(): Progress | undefined {
+  progress(): ResumePoints | undefined {
     const { safe, latest } = this.timeline;
     return (
       safe && {
@@ -142,29 +140,29 @@ export class Backlog {
     if ('safe' in from) this.timeline.resumeHere();
     else
       for (const table of graph.followed)
-        this.pending.markWhole(table, { count: this.timeline.latest.count, reason: from.reason });
+        this.pending.markWhole(table, { sequence: this.timeline.latest.sequence, reason: from.reason });
   }
 
-  /** The place for the changes of the present transaction, with their label. Undefined if they are skipped. */
-  #destination(): { readonly changes: Pending; readonly count: number } | undefined {
+  /** The place for the changes of the present transaction, with their sequence. Undefined if they are skipped. */
+  #destination(): { readonly changes: Pending; readonly sequence: number } | undefined {
     const transaction = this.#transaction;
-    if (transaction?.branch !== undefined) return { changes: transaction.branch.changes, count: 0 };
+    if (transaction?.branch !== undefined) return { changes: transaction.branch.changes, sequence: 0 };
     if (transaction === undefined || transaction.isSkipped) return undefined;
     transaction.isRelevant = true;
-    return { changes: this.pending, count: this.timeline.latest.count + 1 };
+    return { changes: this.pending, sequence: this.timeline.latest.sequence + 1 };
   }
 
   #addRows(entry: RowsEntry, position: LogPosition): void {
     const table = this.#options.graph.find(entry.table);
     const destination = table && this.#destination();
     if (table === undefined || destination === undefined) return;
-    const { changes, count } = destination;
+    const { changes, sequence } = destination;
     const rows = entry.read(table.layout);
-    for (const row of rows ?? []) changes.addRow(table, row, count);
+    for (const row of rows ?? []) changes.addRow(table, row, sequence);
     if (rows !== undefined) return;
     const reason = `the log has rows of ${table.name} that do not fit its definition`;
     if (comparePlaces(position, this.#options.cataloguedAt) >= 0) throw new Interruption(reason);
-    changes.markUnknown(table, { count, reason });
+    changes.markUnknown(table, { sequence, reason });
   }
 
   #addMigration(entry: Extract<LogEntry, { kind: 'migration' }>, position: LogPosition): void {
@@ -181,7 +179,7 @@ export class Backlog {
     const destination = this.#destination();
     for (const table of migrated)
       destination?.changes.markUnknown(table, {
-        count: destination.count,
+        sequence: destination.sequence,
         reason: `${table.name} was migrated`,
       });
   }
@@ -189,7 +187,7 @@ export class Backlog {
   #markAll(reason: string): void {
     const destination = this.#destination();
     for (const table of this.#options.graph.followed)
-      destination?.changes.markWhole(table, { count: destination.count, reason });
+      destination?.changes.markWhole(table, { sequence: destination.sequence, reason });
   }
 
   #end(entry: Extract<LogEntry, { kind: 'end' }>, position: LogPosition): void {
@@ -213,13 +211,13 @@ export class Backlog {
 
   #commit({ changes }: Branch): void {
     const destination = changes.isEmpty ? undefined : this.#destination();
-    destination?.changes.addBranch(changes, destination.count);
+    destination?.changes.addBranch(changes, destination.sequence);
   }
 
   #close(end: LogPosition, branch?: { readonly xid: string; readonly isCommit: boolean }): void {
     const [oldest] = this.#branches.values();
     this.timeline.add(end, oldest?.start, branch);
-    if (this.#transaction?.isRelevant === true) this.lastChange = this.timeline.latest.count;
+    if (this.#transaction?.isRelevant === true) this.lastChange = this.timeline.latest.sequence;
     this.#transaction = undefined;
   }
 }

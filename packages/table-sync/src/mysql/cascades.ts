@@ -19,23 +19,23 @@ const MAX_VALUES = 250_000;
 /** Adds the rows to `pending` that cascades may have changed. Without an `earlier` snapshot, their tables are read whole. */
 export async function findCascades(
   pending: Pending,
-  safeCount: number,
+  safeSequence: number,
   earlier: Snapshot | undefined,
   present: Snapshot,
 ): Promise<void> {
   if (pending.fired.size === 0) return;
-  const count = Math.max(...pending.fired.values());
+  const sequence = Math.max(...pending.fired.values());
   const starts = new Map<Link, readonly string[]>();
   for (const link of reachedBy(pending.fired.keys())) {
     const values = [...(pending.values.get(link)?.keys() ?? [])];
     if (link.isSearchable && !values.includes(UNKNOWN_VALUES)) starts.set(link, values);
-    else pending.markReached([link], { count, reason: unknownRows(link) });
+    else pending.markReached([link], { sequence, reason: unknownRows(link) });
   }
   if (earlier === undefined) {
     const reason = 'a foreign key has cascaded while the copy was stopped or interrupted';
-    pending.markReached(pending.fired.keys(), { count: safeCount, reason });
-  } else await search(earlier, starts, pending, count);
-  await search(present, starts, pending, count);
+    pending.markReached(pending.fired.keys(), { sequence: safeSequence, reason });
+  } else await search(earlier, starts, pending, sequence);
+  await search(present, starts, pending, sequence);
 }
 
 const unknownRows = ({ parent, child }: Link): string =>
@@ -45,7 +45,7 @@ async function search(
   snapshot: Snapshot,
   starts: ReadonlyMap<Link, readonly string[]>,
   pending: Pending,
-  count: number,
+  sequence: number,
 ): Promise<void> {
   const known = new Map([...starts].map(([link, values]) => [link, new Set(values)]));
   const queue = new Map([...starts].map(([link, values]) => [link, [...values]]));
@@ -57,7 +57,7 @@ async function search(
     if (room-- <= 0) {
       known.delete(link);
       pending.markReached([link], {
-        count,
+        sequence,
         reason: `a cascade has reached too many rows of ${link.parent.name}`,
       });
       return;
@@ -77,7 +77,7 @@ async function search(
     const compared = parentColumns.map((column, at) => ({ ...column, quoted: columns[at]?.quoted ?? '' }));
     for await (const rows of snapshot.search(child, wanted, compared, values))
       for (const row of rows) {
-        if (child.isFollowed) pending.addKey(child, joinKey(row.slice(0, key.length)), count);
+        if (child.isFollowed) pending.addKey(child, joinKey(row.slice(0, key.length)), sequence);
         for (const one of next)
           follow(
             one,

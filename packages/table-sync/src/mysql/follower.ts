@@ -10,8 +10,8 @@ import { Interruption, LogLost } from './interruptions.js';
 import { LogStream } from './log-stream.js';
 import {
   comparePlaces,
-  type Place,
-  type Position,
+  type FileOffset,
+  type StoredPosition,
   readPosition,
   relationOf,
   sourceChanged,
@@ -49,7 +49,7 @@ export class Follower {
   /** A position that the log has turned out not to continue. */
   #lost: { readonly position: string | undefined; readonly reason: string } | undefined;
   /** Whether the server is a MariaDB with another host name, and its log has yet to show that it is the same one. */
-  #isDoubted = false;
+  #isIdentityUnconfirmed = false;
   /** The tables that the target has found wrong, with the reasons, until a round has stored them. */
   #differing: LogRun['differing'];
 
@@ -104,7 +104,7 @@ export class Follower {
           cause = session.explain(error);
         }
       }
-      this.#survive(cause, isStored, pauses.attempts);
+      this.#prepareRetry(cause, isStored, pauses.attempts);
       if (last?.more === true)
         yield { changes: [], position: last.position, reload: { step: 'cancel', tables: [] } };
       await sleep(runtime, pauses.nextMs(), { signal });
@@ -112,12 +112,12 @@ export class Follower {
   }
 
   /** Prepares the next session, or throws the error that has ended this one. */
-  #survive(cause: unknown, isStored: boolean, failures: number): void {
+  #prepareRetry(cause: unknown, isStored: boolean, failures: number): void {
     if (!(cause instanceof Interruption || cause instanceof LogLost)) throw cause;
     this.#status.waitingFor = cause instanceof LogLost ? 'a new load' : 'a migration to end';
     this.#status.loading.clear();
     if (cause instanceof LogLost) {
-      if (this.#isDoubted)
+      if (this.#isIdentityUnconfirmed)
         throw sourceChanged('a MariaDB with another host name, port or data folder, and with another log');
       // A session that has stored rounds finds the loss again at their position.
       if (!isStored) this.#lost = { position: this.#stored, reason: cause.message };
@@ -156,7 +156,7 @@ export class Follower {
     const clockMs = runtime.now() - 1_000 * Number(seconds);
     session.guard(control);
 
-    this.#isDoubted = relation === 'moved' && stored?.progress !== undefined;
+    this.#isIdentityUnconfirmed = relation === 'moved' && stored?.progress !== undefined;
     const from = this.#startOf(stored, relation === 'successor', cataloguedAt);
     const isDurable = server.isDurable && stored?.isDurable !== false;
     const backlog = new Backlog({ graph, cataloguedAt, isDurable, from });
@@ -169,7 +169,7 @@ export class Follower {
         const { lastChange } = backlog;
         backlog.add(entry, at);
         // The first entry is the file of the stored position.
-        this.#isDoubted = false;
+        this.#isIdentityUnconfirmed = false;
         // The log has whole seconds.
         if (backlog.lastChange > lastChange)
           status.changed(Math.min(runtime.now(), clockMs + 1_000 * (time + 1)));
@@ -179,7 +179,7 @@ export class Follower {
     const open = async (): Promise<Snapshot> =>
       new Snapshot(await session.connect(), session, size, !isMariadb);
     const snapshot = await open();
-    const twins = graph.followed.some(({ toParents }) => toParents.length > 0)
+    const previousSnapshots = graph.followed.some(({ toParents }) => toParents.length > 0)
       ? [await open(), await open()]
       : [];
     status.waitingFor = READING_LOG;
@@ -190,10 +190,10 @@ export class Follower {
       const reason = names.includes(table.name)
         ? this.#differing?.get(table.name)
         : `${table.name} was added to the tables to follow`;
-      if (reason !== undefined) backlog.pending.markWhole(table, { count: 0, reason });
+      if (reason !== undefined) backlog.pending.markWhole(table, { sequence: 0, reason });
     }
     const history = JSON.stringify(graph.followed.map(({ name }) => name).sort());
-    const parts = { session, server, graph, backlog, log, snapshot, twins, size, status, report };
+    const parts = { session, server, graph, backlog, log, snapshot, previousSnapshots, size, status, report };
     return yield* new Rounds({
       ...parts,
       isEmpty: stored === undefined,
@@ -202,7 +202,11 @@ export class Follower {
   }
 
   /** The stored places, or the reason why all tables have to be read. */
-  #startOf(stored: Position | undefined, isSuccessor: boolean, end: Place): BacklogOptions['from'] {
+  #startOf(
+    stored: StoredPosition | undefined,
+    isSuccessor: boolean,
+    end: FileOffset,
+  ): BacklogOptions['from'] {
     if (stored?.progress === undefined) return { reason: 'the first load was interrupted' };
     if (isSuccessor) return { reason: 'another server has taken the place of the source' };
     if (this.#lost !== undefined && this.#lost.position === this.#stored)

@@ -6,7 +6,7 @@ import type { LogEntry, LogPosition } from '../binlog/entries.js';
 import { LogReader } from '../binlog/reader.js';
 import type { ConnectionLimits, SourceConnection } from './connection.js';
 import { LogLost } from './interruptions.js';
-import { comparePlaces, type Place } from './position.js';
+import { comparePlaces, type FileOffset } from './position.js';
 import { lacksRights } from './server.js';
 
 /** Receives each entry, with the place after it and its time in seconds on the server's clock. An error ends the session. */
@@ -19,7 +19,7 @@ const MAX_HEARTBEAT_MS = 10_000;
 /** The log of one session. */
 export class LogStream {
   /** The place after the last entry. */
-  place: Place | undefined;
+  place: FileOffset | undefined;
   #heardAt: number;
   #movedAt: number;
   #waiter: { readonly isMet: () => boolean; readonly met: Deferred<void> } | undefined;
@@ -33,7 +33,7 @@ export class LogStream {
   static async open(
     connection: SourceConnection,
     limits: ConnectionLimits,
-    { isMariadb, start }: { readonly isMariadb: boolean; readonly start: Place },
+    { isMariadb, start }: { readonly isMariadb: boolean; readonly start: FileOffset },
     listener: LogListener,
   ): Promise<LogStream> {
     const { runtime, timeoutMs, ending } = limits;
@@ -54,7 +54,7 @@ export class LogStream {
   }
 
   /** Resolves when the log has been read up to a place. A server that has reset its log may keep sending only heartbeats. */
-  async reach(place: Place): Promise<void> {
+  async reach(place: FileOffset): Promise<void> {
     const { runtime, timeoutMs, ending } = this.limits;
     const isMet = (): boolean => this.place !== undefined && comparePlaces(this.place, place) >= 0;
     ending.signal.throwIfAborted();

@@ -1,7 +1,7 @@
 /**
  * The rows that may differ between the copy and the source. Pure.
  *
- * Everything here is labelled with the number of the last transaction that gave a reason for it. It is forgotten once a round has
+ * Everything here has a `sequence`: the number of the last transaction that gave a reason for it. It is forgotten once a round has
  * stored a snapshot that certainly saw that transaction.
  */
 import type { RowChange, RowImage } from '../binlog/entries.js';
@@ -11,7 +11,7 @@ import { type Link, reachedBy, type WatchedTable } from './table-graph.js';
 
 /** The reason for reading a table whole. */
 export interface WholeMark {
-  readonly count: number;
+  readonly sequence: number;
   readonly reason: string;
 }
 
@@ -22,19 +22,19 @@ export const UNKNOWN_VALUES = '?';
 const MAX_BYTES = 48 * 2 ** 20;
 const ENTRY_BYTES = 72;
 
-/** Texts with their labels. */
-class Labelled extends Map<string, number> {
+/** Texts with their sequences. */
+class Sequenced extends Map<string, number> {
   bytes = 0;
 }
 
 /** The changes of the log that a round has yet to read, or those of one open XA branch. */
 export class Pending {
-  readonly keys = new Map<WatchedTable, Labelled>();
+  readonly keys = new Map<WatchedTable, Sequenced>();
   readonly whole = new Map<WatchedTable, WholeMark>();
   /** The links whose action a logged change has set off. */
   readonly fired = new Map<Link, number>();
   /** For each link, the values of its parent's columns that an action may have looked for or written, as JSON arrays. */
-  readonly values = new Map<Link, Labelled>();
+  readonly values = new Map<Link, Sequenced>();
   #bytes = 0;
 
   get isEmpty(): boolean {
@@ -42,14 +42,14 @@ export class Pending {
   }
 
   /** Notes a changed row of the log. */
-  addRow(table: WatchedTable, change: RowChange, count: number): void {
+  addRow(table: WatchedTable, change: RowChange, sequence: number): void {
     const { before } = change;
     const after = change.after?.map((value, index) => (value === undefined ? before?.[index] : value));
     if (table.isFollowed) {
       const { length } = table.key;
       const isMoved = before === undefined || after?.some((value, at) => at < length && value !== before[at]);
-      if (before !== undefined) this.#addImage(table, before, count);
-      if (after !== undefined && isMoved === true) this.#addImage(table, after, count);
+      if (before !== undefined) this.#addImage(table, before, sequence);
+      if (after !== undefined && isMoved === true) this.#addImage(table, after, sequence);
     }
     if (table.toChildren.length === 0) return;
 
@@ -64,19 +64,20 @@ export class Pending {
     for (const link of table.toChildren) {
       const isChanged = !isUpdate || changes(link.parentColumns);
       const action = before === undefined ? 'none' : after === undefined ? link.onDelete : link.onUpdate;
-      if (isChanged && action !== 'none') this.fired.set(link, count);
+      if (isChanged && action !== 'none') this.fired.set(link, sequence);
       else if (!isReachable && !(isChanged && table.toParents.length > 0)) continue;
-      for (const image of [before, after]) if (image !== undefined) this.#addValues(link, image, count);
+      for (const image of [before, after]) if (image !== undefined) this.#addValues(link, image, sequence);
     }
   }
 
-  addKey(table: WatchedTable, key: string, count: number): void {
-    if ((this.whole.get(table)?.count ?? -1) < count) this.#add(this.keys, table, key, count);
+  addKey(table: WatchedTable, key: string, sequence: number): void {
+    if ((this.whole.get(table)?.sequence ?? -1) < sequence) this.#add(this.keys, table, key, sequence);
   }
 
   /** Has a table read whole, if it is followed. */
   markWhole(table: WatchedTable, mark: WholeMark): void {
-    if (table.isFollowed && (this.whole.get(table)?.count ?? -1) < mark.count) this.whole.set(table, mark);
+    if (table.isFollowed && (this.whole.get(table)?.sequence ?? -1) < mark.sequence)
+      this.whole.set(table, mark);
   }
 
   /** Has all tables read whole that the actions of some links can reach. */
@@ -88,49 +89,57 @@ export class Pending {
   markUnknown(table: WatchedTable, mark: WholeMark): void {
     this.markWhole(table, mark);
     this.markReached(table.toChildren, mark);
-    for (const link of table.toChildren) this.#add(this.values, link, UNKNOWN_VALUES, mark.count);
+    for (const link of table.toChildren) this.#add(this.values, link, UNKNOWN_VALUES, mark.sequence);
   }
 
   /** Takes over the changes of a branch at its commit. */
-  addBranch(branch: Pending, count: number): void {
-    for (const [table, { reason }] of branch.whole) this.markWhole(table, { count, reason });
-    for (const link of branch.fired.keys()) this.fired.set(link, count);
-    for (const [table, keys] of branch.keys) for (const key of keys.keys()) this.addKey(table, key, count);
+  addBranch(branch: Pending, sequence: number): void {
+    for (const [table, { reason }] of branch.whole) this.markWhole(table, { sequence, reason });
+    for (const link of branch.fired.keys()) this.fired.set(link, sequence);
+    for (const [table, keys] of branch.keys) for (const key of keys.keys()) this.addKey(table, key, sequence);
     for (const [link, values] of branch.values)
-      for (const text of values.keys()) this.#add(this.values, link, text, count);
+      for (const text of values.keys()) this.#add(this.values, link, text, sequence);
   }
 
-  /** Forgets what the transactions up to `count` have asked for. */
-  forget(count: number): void {
-    for (const [table, mark] of this.whole) if (mark.count <= count) this.whole.delete(table);
-    for (const [link, label] of this.fired) if (label <= count) this.fired.delete(link);
-    for (const owners of [this.keys, this.values] as Map<object, Labelled>[])
+  /** Forgets what the transactions up to `sequence` have asked for. */
+  forget(sequence: number): void {
+    for (const [table, mark] of this.whole) if (mark.sequence <= sequence) this.whole.delete(table);
+    for (const [link, noted] of this.fired) if (noted <= sequence) this.fired.delete(link);
+    for (const owners of [this.keys, this.values] as Map<object, Sequenced>[])
       for (const [owner, texts] of [...owners]) {
         this.#bytes -= texts.bytes;
         owners.delete(owner);
-        for (const [text, label] of texts) if (label > count) this.#add(owners, owner, text, label);
+        for (const [text, noted] of texts) if (noted > sequence) this.#add(owners, owner, text, noted);
       }
   }
 
-  #addImage(table: WatchedTable, image: RowImage, count: number): void {
+  #addImage(table: WatchedTable, image: RowImage, sequence: number): void {
     const texts = image.length === table.key.length ? image : image.slice(0, table.key.length);
-    if (texts.every((text) => typeof text === 'string')) this.addKey(table, joinKey(texts), count);
+    if (texts.every((text) => typeof text === 'string')) this.addKey(table, joinKey(texts), sequence);
     else
-      this.markWhole(table, { count, reason: `the log has a key of ${table.name} that cannot be looked up` });
+      this.markWhole(table, {
+        sequence,
+        reason: `the log has a key of ${table.name} that cannot be looked up`,
+      });
   }
 
-  #addValues(link: Link, image: RowImage, count: number): void {
+  #addValues(link: Link, image: RowImage, sequence: number): void {
     const values = link.parentColumns.map((column) => image[link.parent.read.indexOf(column)]);
     if (values.includes(null)) return;
-    this.#add(this.values, link, values.includes(undefined) ? UNKNOWN_VALUES : JSON.stringify(values), count);
+    this.#add(
+      this.values,
+      link,
+      values.includes(undefined) ? UNKNOWN_VALUES : JSON.stringify(values),
+      sequence,
+    );
   }
 
-  #add<Owner>(owners: Map<Owner, Labelled>, owner: Owner, text: string, count: number): void {
+  #add<Owner>(owners: Map<Owner, Sequenced>, owner: Owner, text: string, sequence: number): void {
     let texts = owners.get(owner);
-    if (texts === undefined) owners.set(owner, (texts = new Labelled()));
-    const label = texts.get(text);
-    texts.set(text, Math.max(count, label ?? count));
-    if (label !== undefined) return;
+    if (texts === undefined) owners.set(owner, (texts = new Sequenced()));
+    const noted = texts.get(text);
+    texts.set(text, Math.max(sequence, noted ?? sequence));
+    if (noted !== undefined) return;
     const bytes = ENTRY_BYTES + text.length;
     texts.bytes += bytes;
     this.#bytes += bytes;
@@ -142,16 +151,16 @@ export class Pending {
     const [owner, texts] = [...this.keys, ...this.values].reduce((a, b) =>
       a[1].bytes >= b[1].bytes ? a : b,
     );
-    let count = 0;
-    for (const label of texts.values()) count = Math.max(count, label);
+    let sequence = 0;
+    for (const noted of texts.values()) sequence = Math.max(sequence, noted);
     this.#bytes -= texts.bytes;
     if ('parent' in owner) {
       this.values.delete(owner);
-      this.#add(this.values, owner, UNKNOWN_VALUES, count);
+      this.#add(this.values, owner, UNKNOWN_VALUES, sequence);
     } else {
       this.keys.delete(owner);
       this.markWhole(owner, {
-        count,
+        sequence,
         reason: `too many rows of ${owner.name} have changed to keep their keys`,
       });
     }

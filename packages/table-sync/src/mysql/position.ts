@@ -3,7 +3,7 @@ import type { LogPosition } from '../binlog/entries.js';
 import { OutboxError } from '../errors.js';
 
 /** A place in the log, as the server's statements name it. */
-export type Place = Pick<LogPosition, 'file' | 'offset'>;
+export type FileOffset = Pick<LogPosition, 'file' | 'offset'>;
 
 /** The facts that tell one source from another. */
 export interface Identity {
@@ -17,7 +17,7 @@ export interface Identity {
 }
 
 /** The places from which the log is continued. */
-export interface Progress {
+export interface ResumePoints {
   /** The copy has every transaction before this place. */
   readonly safe: LogPosition;
   /** Reading begins here: at `safe`, or at the oldest XA branch that was open there. */
@@ -27,9 +27,9 @@ export interface Progress {
 }
 
 /** A stored position. */
-export interface Position extends Identity {
+export interface StoredPosition extends Identity {
   /** Missing until the first load is complete. */
-  readonly progress?: Progress;
+  readonly progress?: ResumePoints;
   /** Whether the server synced its log and its rows at each commit. */
   readonly isDurable: boolean;
   /** Differs for each batch, so that a target notices a second run at the same place. */
@@ -39,20 +39,20 @@ export interface Position extends Identity {
 const PREFIX = 'mysql-1 ';
 
 /** Negative if `a` comes before `b`. */
-export function comparePlaces(a: Place, b: Place): number {
-  const numberOf = ({ file }: Place): number => Number(file.slice(file.lastIndexOf('.') + 1));
+export function comparePlaces(a: FileOffset, b: FileOffset): number {
+  const numberOf = ({ file }: FileOffset): number => Number(file.slice(file.lastIndexOf('.') + 1));
   return a.file === b.file ? a.offset - b.offset : numberOf(a) - numberOf(b) || a.offset - b.offset;
 }
 
 /** The text for a target. */
-export function writePosition(position: Position): string {
+export function writePosition(position: StoredPosition): string {
   return PREFIX + JSON.stringify(position);
 }
 
 /** Reverses {@link writePosition}. Throws `SOURCE_CHANGED` for the position of another kind of source. */
-export function readPosition(text: string): Position {
+export function readPosition(text: string): StoredPosition {
   if (!text.startsWith(PREFIX)) throw sourceChanged('another kind of source, or to a later release');
-  return JSON.parse(text.slice(PREFIX.length)) as Position;
+  return JSON.parse(text.slice(PREFIX.length)) as StoredPosition;
 }
 
 /** Whether a stored text says that the first load from MySQL is complete. */

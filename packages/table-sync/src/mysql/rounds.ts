@@ -17,7 +17,7 @@ import { findCascades } from './cascades.js';
 import type { PageSize } from './connection.js';
 import { LogLost } from './interruptions.js';
 import type { LogStream } from './log-stream.js';
-import { comparePlaces, type Place, type Progress, writePosition } from './position.js';
+import { comparePlaces, type FileOffset, type ResumePoints, writePosition } from './position.js';
 import { inspectServer, probeCommits, readEnd, type Server } from './server.js';
 import type { Session } from './session.js';
 import type { Page, Snapshot } from './snapshot.js';
@@ -35,7 +35,7 @@ export interface RoundParts {
   readonly log: LogStream;
   readonly snapshot: Snapshot;
   /** Two connections that take turns to keep a snapshot from before the last round. None if nothing cascades. */
-  readonly twins: readonly Snapshot[];
+  readonly previousSnapshots: readonly Snapshot[];
   readonly size: PageSize;
   readonly status: CopyStatus;
   readonly report: ErrorReporter;
@@ -70,22 +70,22 @@ export class Rounds {
     const { backlog, log } = this.parts;
     const { timeline } = backlog;
     for (let retryMs = 1; ;) {
-      const safeBefore = timeline.safeCount;
+      const safeBefore = timeline.safeSequence;
       const place = await this.#probe();
-      const probed = timeline.countAt(place);
+      const probed = timeline.sequenceAt(place);
       yield* this.#round();
       // A commit that becomes visible adds nothing to the log, so only another probe shows it.
-      retryMs = timeline.safeCount > safeBefore ? 1 : Math.min(MAX_RETRY_MS, 2 * retryMs);
-      const isComplete = backlog.lastChange <= timeline.safeCount && backlog.pending.whole.size === 0;
+      retryMs = timeline.safeSequence > safeBefore ? 1 : Math.min(MAX_RETRY_MS, 2 * retryMs);
+      const isComplete = backlog.lastChange <= timeline.safeSequence && backlog.pending.whole.size === 0;
       if (!isComplete && timeline.isHidden) await this.#awaitCommit(place, probed);
       else await log.until(() => backlog.lastChange > probed, isComplete ? RENEW_MS : retryMs);
     }
   }
 
   /** Waits for the end of any commit in MariaDB. Until then, another round would read the same rows again. */
-  async #awaitCommit(place: Place, probed: number): Promise<void> {
+  async #awaitCommit(place: FileOffset, probed: number): Promise<void> {
     const { backlog, log, snapshot } = this.parts;
-    const hasNews = (): boolean => backlog.timeline.latest.count > probed;
+    const hasNews = (): boolean => backlog.timeline.latest.sequence > probed;
     do await log.until(hasNews, 2 * MAX_RETRY_MS);
     while (
       !hasNews() &&
@@ -94,19 +94,19 @@ export class Rounds {
   }
 
   /** Moves the safe position, if possible past the reasons for reading tables whole. Resolves with the place of the probe. */
-  async #probe(): Promise<Place> {
+  async #probe(): Promise<FileOffset> {
     const { session, backlog, log, snapshot, status } = this.parts;
     const { runtime, ending } = session;
     const { timeline, pending } = backlog;
     if (runtime.monotonic() - this.#inspectedAt >= RENEW_MS) await this.#inspect();
     // A transaction that is still being read may end much later.
-    const marks = [...pending.whole.values()].filter(({ count }) => count <= timeline.latest.count);
-    const needed = Math.max(0, ...marks.map(({ count }) => count));
+    const marks = [...pending.whole.values()].filter(({ sequence }) => sequence <= timeline.latest.sequence);
+    const needed = Math.max(0, ...marks.map(({ sequence }) => sequence));
     for (let retryMs = 1; ; retryMs = Math.min(MAX_RETRY_MS, 2 * retryMs)) {
       const probe = await probeCommits(snapshot.connection, this.#server);
       await log.reach(probe.place);
       backlog.advance(probe);
-      if (timeline.safeCount >= needed || timeline.isHidden) {
+      if (timeline.safeSequence >= needed || timeline.isHidden) {
         status.problems.regains('commit');
         return probe.place;
       }
@@ -132,17 +132,17 @@ export class Rounds {
   }
 
   async *#round(): AsyncGenerator<Batch> {
-    const { session, backlog, snapshot, twins, status } = this.parts;
+    const { session, backlog, snapshot, previousSnapshots, status } = this.parts;
     const { pending } = backlog;
-    const { safeCount } = backlog.timeline;
+    const { safeSequence } = backlog.timeline;
     const earlier = this.#earlier;
-    const twin = twins.find((one) => one !== earlier);
+    const nextEarlier = previousSnapshots.find((one) => one !== earlier);
     status.roundBegan();
-    await twin?.begin();
+    await nextEarlier?.begin();
     await snapshot.begin();
     await this.#readLogToEnd();
     const progress = backlog.progress();
-    await findCascades(pending, safeCount, earlier, snapshot);
+    await findCascades(pending, safeSequence, earlier, snapshot);
     await earlier?.end();
 
     // The log goes on meanwhile, so the marks and the keys are taken at one moment.
@@ -167,8 +167,8 @@ export class Rounds {
     if (whole.size + keys.length + pending.fired.size > 0) await this.#readLogToEnd();
     const history = this.#history;
     yield this.#batch({ ...fields, changes: rest, ...(history !== undefined && { history }) }, progress);
-    pending.forget(safeCount);
-    [this.#earlier, this.#isEmpty, this.#history] = [twin, false, undefined];
+    pending.forget(safeSequence);
+    [this.#earlier, this.#isEmpty, this.#history] = [nextEarlier, false, undefined];
     status.roundStored();
   }
 
@@ -229,7 +229,7 @@ export class Rounds {
   }
 
   /** Only the last batch of a round has `progress`. A target stores the position of a batch with `more` together with a later one. */
-  #batch(fields: Omit<Batch, 'position' | 'tables'>, progress?: Progress): Batch {
+  #batch(fields: Omit<Batch, 'position' | 'tables'>, progress?: ResumePoints): Batch {
     const { session, graph } = this.parts;
     const { identity, isDurable } = this.#server;
     const nonce = Buffer.from(session.runtime.randomBytes(8)).toString('hex');

@@ -4,7 +4,7 @@ import { mysqlErrorNumber } from '@quorate/sql';
 import { xidOf } from '../binlog/entries.js';
 import { OutboxError } from '../errors.js';
 import type { SourceConnection } from './connection.js';
-import type { Identity, Place } from './position.js';
+import type { Identity, FileOffset } from './position.js';
 import type { CommitProbe } from './timeline.js';
 
 /** The source's facts. */
@@ -149,7 +149,7 @@ function identityOf(variables: Variables, database: string, executed: string, is
 }
 
 /** The end of the log. No snapshot that has begun sees a transaction after it. */
-export async function readEnd(connection: SourceConnection, { statusSql }: Server): Promise<Place> {
+export async function readEnd(connection: SourceConnection, { statusSql }: Server): Promise<FileOffset> {
   const [[file, offset] = []] = await connection.query(statusSql);
   return { file: file ?? '', offset: Number(offset) };
 }

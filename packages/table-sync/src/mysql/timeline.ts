@@ -11,18 +11,19 @@
  * A checkpoint event moves MariaDB's place too. If it follows the last transaction, nothing can prove that commit until another
  * one comes. The transaction then stays pending. Should its commit end later, the place moves back to it.
  */
+import { FIRST_OFFSET } from '../binlog/dump.js';
 import type { LogPosition } from '../binlog/entries.js';
-import { comparePlaces, type Place } from './position.js';
+import { comparePlaces, type FileOffset } from './position.js';
 
 /** The server's answers about its commits, all from before a snapshot. The second was read after `place`. */
 export type CommitProbe =
-  | { readonly place: Place; readonly committing: number }
-  | { readonly place: Place; readonly prepared: readonly string[] };
+  | { readonly place: FileOffset; readonly committing: number }
+  | { readonly place: FileOffset; readonly prepared: readonly string[] };
 
 /** The log between a transaction and the next. */
 export interface Boundary {
   /** The number of the transaction, counted from the start of the reading. */
-  readonly count: number;
+  readonly sequence: number;
   readonly end: LogPosition;
   /** The latest place that is known to come before the next transaction. */
   last: LogPosition;
@@ -50,13 +51,13 @@ export class Timeline {
   #doubtful: 'all' | readonly string[] = 'all';
 
   constructor(start: LogPosition) {
-    this.latest = { count: 0, end: start, last: start, oldestBranch: undefined };
+    this.latest = { sequence: 0, end: start, last: start, oldestBranch: undefined };
     this.#recent = [this.latest];
   }
 
   /** The number of `safe`, or -1. */
-  get safeCount(): number {
-    return this.safe?.count ?? -1;
+  get safeSequence(): number {
+    return this.safe?.sequence ?? -1;
   }
 
   /** The listed branches that keep `safe` from moving. */
@@ -66,7 +67,7 @@ export class Timeline {
 
   /** Notes the end of a transaction. */
   add(end: LogPosition, oldestBranch: LogPosition | undefined, branch?: Boundary['branch']): void {
-    this.latest = { count: this.latest.count + 1, end, last: end, oldestBranch, branch };
+    this.latest = { sequence: this.latest.sequence + 1, end, last: end, oldestBranch, branch };
     if (this.#recent.push(this.latest) < 2 * KEPT_BOUNDARIES) return;
     const dropped = this.#recent.splice(0, KEPT_BOUNDARIES);
     if (dropped.some((one) => one.branch?.isCommit === true)) this.#doubtful = 'all';
@@ -80,8 +81,8 @@ export class Timeline {
 
   /** Notes a checkpoint event. */
   checkpoint(file: string): void {
-    const vouched = this.#at({ file, offset: 4 });
-    this.#checkpointed = Math.max(this.#checkpointed, vouched?.count ?? -1);
+    const vouched = this.#at({ file, offset: FIRST_OFFSET });
+    this.#checkpointed = Math.max(this.#checkpointed, vouched?.sequence ?? -1);
   }
 
   /** Moves `safe` as far as a probe proves. The log must have been read up to its place. */
@@ -90,40 +91,40 @@ export class Timeline {
     this.isHidden = false;
     if (at === undefined) return;
     if ('committing' in probe) {
-      this.#moveTo(this.#numbered(at.count - probe.committing));
+      this.#moveTo(this.#numbered(at.sequence - probe.committing));
       return;
     }
-    const isAtEnd = at.count > 0 && comparePlaces(at.end, probe.place) === 0;
+    const isAtEnd = at.sequence > 0 && comparePlaces(at.end, probe.place) === 0;
     // A later commit may have begun after the branches were listed.
-    let count = isAtEnd ? at.count : Math.min(at.count, this.#checkpointed);
+    let sequence = isAtEnd ? at.sequence : Math.min(at.sequence, this.#checkpointed);
     let isCommitting = false;
     const unknown: string[] = [];
     for (const xid of probe.prepared) {
-      const last = this.#recent.findLast((one) => one.branch?.xid === xid && one.count <= at.count);
+      const last = this.#recent.findLast((one) => one.branch?.xid === xid && one.sequence <= at.sequence);
       if (last === undefined && !isOpen(xid)) unknown.push(xid);
       if (last?.branch?.isCommit !== true) continue;
-      count = Math.min(count, last.count - 1);
+      sequence = Math.min(sequence, last.sequence - 1);
       isCommitting = true;
     }
     const doubtful = this.#doubtful;
     this.#doubtful = doubtful === 'all' ? unknown : unknown.filter((xid) => doubtful.includes(xid));
     if (this.#doubtful.length > 0) return;
-    this.#moveTo(this.#numbered(count));
+    this.#moveTo(this.#numbered(sequence));
     const isUnproven = this.safe !== undefined && this.safe !== at;
     this.isHidden = isUnproven && !isAtEnd && !isCommitting && at.end.file === probe.place.file;
   }
 
   /** The number of the last transaction before a place, or -1 if it is no longer known. */
-  countAt(place: Place): number {
-    return this.#at(place)?.count ?? -1;
+  sequenceAt(place: FileOffset): number {
+    return this.#at(place)?.sequence ?? -1;
   }
 
-  #at(place: Place): Boundary | undefined {
+  #at(place: FileOffset): Boundary | undefined {
     return this.#recent.findLast(({ end }) => comparePlaces(end, place) <= 0);
   }
 
-  #numbered(count: number): Boundary | undefined {
-    return this.#recent[count - (this.#recent[0]?.count ?? 0)];
+  #numbered(sequence: number): Boundary | undefined {
+    return this.#recent[sequence - (this.#recent[0]?.sequence ?? 0)];
   }
 
   #moveTo(boundary: Boundary | undefined): void {

@@ -84,7 +84,7 @@ class CopyWriter implements Writer {
   ) {}
 
   async write(given: Batch): Promise<Conflicts> {
-    const { tx, isWhole } = this.writing;
+    const { tx, hasParts } = this.writing;
     const { log, reload, reset = false, more = false, provisional = false } = given;
     const copy = await this.#read(given);
     const sent = (this.#last = withoutTables(given, copy.leftOut));
@@ -96,7 +96,7 @@ class CopyWriter implements Writer {
     else if (log === 'rows' && reset) {
       this.#postponed = undefined;
       await this.#staging?.drop(tx);
-      const endsHere = more ? isWhole : !provisional;
+      const endsHere = more ? hasParts : !provisional;
       this.#staging = endsHere
         ? await Staging.create(
             tx,
@@ -260,7 +260,7 @@ class CopyWriter implements Writer {
 
   /** A batch may end within a statement that deletes rows of a tree. If the key objects, the batch is stored with the next one. */
   async #changeOrPostpone(copy: CopyTables, batch: Batch): Promise<Conflicts> {
-    const [{ tx, isWhole }, earlier] = [this.writing, this.#postponed];
+    const [{ tx, hasParts }, earlier] = [this.writing, this.#postponed];
     const empties = batch.reset === true || (batch.truncated ?? []).length > 0;
     if (earlier !== undefined && (empties || earlier.copy !== copy)) throw earlier.error;
     this.#postponed = undefined;
@@ -268,7 +268,7 @@ class CopyWriter implements Writer {
     const store = (on: SqlTransaction): Promise<Conflicts> => this.#change(on, copy, { ...batch, changes });
 
     const last = changes.at(-1);
-    const mayWait = isWhole && batch.more === true && !empties && changes.length <= MAX_POSTPONED_CHANGES;
+    const mayWait = hasParts && batch.more === true && !empties && changes.length <= MAX_POSTPONED_CHANGES;
     if (!mayWait || last === undefined || last.row !== undefined || !copy.tableOf(last).isTree)
       return store(tx);
     try {

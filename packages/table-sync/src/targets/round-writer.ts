@@ -78,7 +78,7 @@ class RoundWriter implements Writer {
       changesByTable(copy, batch);
       return this.other.write(batch);
     }
-    const { tx, isWhole: hasParts, isRepeated } = this.writing;
+    const { tx, hasParts, isRepeated } = this.writing;
     if (hasParts || isRepeated || states.whole.length > 0) await this.#stage(sources, batch, states.whole);
     else {
       // An idle copy notices here that one of its tables was replaced.
@@ -127,7 +127,7 @@ class RoundWriter implements Writer {
 
   /** Collects a batch in temporary tables, and merges them after the last one. */
   async #stage(sources: readonly SourceTable[], batch: Batch, whole: readonly string[]): Promise<void> {
-    const { tx, isWhole: hasParts } = this.writing;
+    const { tx, hasParts } = this.writing;
     this.#way = 'staged';
     const isFirst = this.#staging === undefined;
     const { copy } = await (isFirst ? this.#readForMerge(sources, batch, whole) : this.#read(sources, batch));

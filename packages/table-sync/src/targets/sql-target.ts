@@ -35,8 +35,8 @@ interface Note {
 /** One transaction of a target. */
 export interface Writing {
   readonly tx: SqlTransaction;
-  /** Whether it goes on until a batch without `more`. */
-  readonly isWhole: boolean;
+  /** Whether it takes several batches, up to the first without `more`. */
+  readonly hasParts: boolean;
   /** Whether the transaction repeats a batch for which {@link Writer.asksAgain} was true. */
   readonly isRepeated: boolean;
   readonly onSlow: RunCall[typeof ON_SLOW];
@@ -185,9 +185,9 @@ export function sqlTarget(
     call: RunCall | undefined,
     isRepeated = false,
   ): Promise<Conflicts> {
-    const isWhole = !Array.isArray(batches);
-    const [lone] = isWhole ? [] : (batches as readonly ChangeBatch<SqlRow>[]);
-    const options = { ...limits(call), ...(isWhole && { retry: 0 }) };
+    const hasParts = !Array.isArray(batches);
+    const [lone] = hasParts ? [] : (batches as readonly ChangeBatch<SqlRow>[]);
+    const options = { ...limits(call), ...(hasParts && { retry: 0 }) };
     let writer: Writer | undefined;
     try {
       return await db.transaction((tx) => {
@@ -201,7 +201,7 @@ export function sqlTarget(
         };
         writer = begin({
           tx,
-          isWhole,
+          hasParts,
           isRepeated,
           note,
           records,
