@@ -1,4 +1,4 @@
-// Two clients give up by default. The table of days of maintenance tests the manual's settings, and these must have them too.
+// Two clients give up by default. The table of maintenance scenarios tests the manual's settings, and these must have them too.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,12 +1,12 @@
 // @tier slow
-// Takes the rows of the silence matrix through days of maintenance. CI runs a short part, and `npm run test:release -- maintenance`
+// Takes the rows of the silence matrix through maintenance scenarios. CI runs a short part, and `npm run test:release -- maintenance`
 // the whole table. `MAINTENANCE='^redis'` chooses among the backends of the whole table, and `ROWS='^Locks'` among their rows.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, vi } from 'vitest';
 import { BROKERS, SHORT } from '../maintenance/brokers.js';
 import { DATABASES } from '../maintenance/databases.js';
-import { throughMaintenance } from '../maintenance/days.js';
+import { throughMaintenance } from '../maintenance/scenarios.js';
 import { REDIS } from '../maintenance/redis.js';
 import type { Row } from '../silence/row.js';
 

@@ -13,8 +13,8 @@ import { operatorOf, variantOf, VARIANTS } from '../../packages/brokers/test/int
 import { row as brokerRow } from '../integration/silence/brokers.js';
 import type { Row, Site } from '../silence/row.js';
 import { addressOf, printedFor, printedOptions } from './clients.js';
-import type { Backend, Day, Setup } from './contract.js';
-import { away, inTurn, LONG_MS } from './days.js';
+import type { Backend, Scenario, Setup } from './contract.js';
+import { away, inTurn, LONG_MS } from './scenarios.js';
 import { eventually, ownServer } from './servers.js';
 
 const on = (server: string) => (row: Row) => row.server === server;
@@ -48,21 +48,21 @@ function natsSetups(members: readonly Instance[], defer: Site['defer']): Setup[]
 }
 
 /** The client gives up after ten attempts, two seconds apart. */
-const natsAway = (server: Instance): Day =>
+const natsAway = (server: Instance): Scenario =>
   away([server], new RegExp(`not connected to NATS|${NO_HEARTBEATS}`), 23_000);
 
-function nats(name: string, daysOf: (server: Instance) => Day[]): Backend {
+function nats(name: string, scenariosOf: (server: Instance) => Scenario[]): Backend {
   return {
     name,
     takes: on('nats'),
     async start(defer) {
       const server = await ownServer('nats', defer);
-      return { setups: natsSetups([server], defer), days: daysOf(server) };
+      return { setups: natsSetups([server], defer), scenarios: scenariosOf(server) };
     },
   };
 }
 
-const withoutJetStream = (server: Instance): Day => ({
+const withoutJetStream = (server: Instance): Scenario => ({
   name: 'JetStream is off',
   async run({ outlast }) {
     await server.reload({ settings: { jetstream: 'disabled' } });
@@ -86,7 +86,7 @@ const natsCluster: Backend = {
     const probe = { name: 'probe', subjects: ['probe'], num_replicas: 3 };
     await eventually(async () => (await jetstreamManager(operator)).streams.add(probe));
     await operator.close();
-    return { setups: natsSetups(members, defer), days: [inTurn(members)] };
+    return { setups: natsSetups(members, defer), scenarios: [inTurn(members)] };
   },
 };
 
@@ -115,7 +115,7 @@ function allowMemory({ pid }: Instance, share: string): Promise<unknown> {
   ]);
 }
 
-const alarm = (server: Instance, ms: number): Day => ({
+const alarm = (server: Instance, ms: number): Scenario => ({
   name: 'memory alarm',
   async run({ outlast }) {
     await allowMemory(server, '0');
@@ -127,13 +127,13 @@ const alarm = (server: Instance, ms: number): Day => ({
   },
 });
 
-function rabbitmq(name: string, daysOf: (server: Instance) => Day[]): Backend {
+function rabbitmq(name: string, scenariosOf: (server: Instance) => Scenario[]): Backend {
   return {
     name,
     takes: on('rabbitmq'),
     async start(defer) {
       const server = await ownServer('rabbitmq', defer);
-      return { setups: rabbitmqSetups([server]), days: daysOf(server) };
+      return { setups: rabbitmqSetups([server]), scenarios: scenariosOf(server) };
     },
   };
 }
@@ -144,7 +144,7 @@ const rabbitmqCluster: Backend = {
   async start(defer) {
     const members = await startRabbitmqCluster(3);
     defer(() => Promise.all(members.map((member) => member.stop())));
-    return { setups: rabbitmqSetups(members), days: [inTurn(members)] };
+    return { setups: rabbitmqSetups(members), scenarios: [inTurn(members)] };
   },
 };
 
@@ -166,7 +166,7 @@ const mqtt: Backend = {
         withOptions('manual', printedOptions('mqtt'), {}),
         withOptions('production', production, production),
       ],
-      days: [away([server], new RegExp(`ECONNREFUSED|${NO_HEARTBEATS}`))],
+      scenarios: [away([server], new RegExp(`ECONNREFUSED|${NO_HEARTBEATS}`))],
     };
   },
 };
@@ -202,7 +202,7 @@ function kafka(): Backend {
       });
       return {
         setups: [withOptions('manual', printedOptions('Kafka')), withOptions('defaults', {})],
-        days: [away(cluster.nodes, /ECONNREFUSED|Connection|transport failure/)],
+        scenarios: [away(cluster.nodes, /ECONNREFUSED|Connection|transport failure/)],
       };
     },
   };

@@ -1,7 +1,7 @@
-// The contract between the table of days of maintenance and its backends. The rows are those of the silence matrix.
+// The contract between the table of maintenance scenarios and its backends. The rows are those of the silence matrix.
 import type { Row, Site } from '../silence/row.js';
 
-/** A kind of server in one shape, such as three members of NATS. All its rows go through each of its days together. */
+/** A kind of server in one shape, such as three members of NATS. All its rows go through each of its scenarios together. */
 export interface Backend {
   readonly name: string;
   /** Rows in place of those of the matrix. */
@@ -14,7 +14,7 @@ export interface Backend {
 interface Servers {
   /** Each row runs once with each of these. */
   readonly setups: readonly Setup[];
-  readonly days: readonly Day[];
+  readonly scenarios: readonly Scenario[];
 }
 
 /** One way to set up the client. */
@@ -30,7 +30,7 @@ export type Place = Pick<Site, 'url' | 'directUrl'> &
   Partial<Pick<Site, 'name' | 'db' | 'pgPool' | 'directDb'>>;
 
 /** What an operator does. The servers are whole again when `run` resolves. */
-export interface Day {
+export interface Scenario {
   readonly name: string;
   run(steps: Steps): Promise<unknown>;
 }

@@ -14,15 +14,19 @@ import { createConnection, createPool } from 'mysql2/promise';
 import pg from 'pg';
 import type { Row, Site } from '../silence/row.js';
 import { addressOf } from './clients.js';
-import type { Backend, Day, Place, Setup, Trouble } from './contract.js';
-import { away, inTurn, LONG_MS } from './days.js';
+import type { Backend, Scenario, Place, Setup, Trouble } from './contract.js';
+import { away, inTurn, LONG_MS } from './scenarios.js';
 import { frontOf } from './front.js';
 import { eventually, ownServer } from './servers.js';
 
 type Defer = Site['defer'];
 
-/** A day on which the servers answer, and refuse work. */
-function refusing(name: string, refuse: (isRefusing: boolean) => Promise<unknown>, trouble: Trouble): Day {
+/** A scenario in which the servers answer, and refuse work. */
+function refusing(
+  name: string,
+  refuse: (isRefusing: boolean) => Promise<unknown>,
+  trouble: Trouble,
+): Scenario {
   return {
     name,
     async run({ outlast }) {
@@ -98,7 +102,7 @@ function postgres(name: string, takes: Backend['takes']): Backend {
         setups: setupsOf(PG_POOLS, async (options, row, database) =>
           pgPlace(await (readsLog(row) ? another() : (shared ??= another())), database, options, defer),
         ),
-        days: [away(servers, /ECONNREFUSED/), refusing('read-only', readOnly, { cause: /read-only/ })],
+        scenarios: [away(servers, /ECONNREFUSED/), refusing('read-only', readOnly, { cause: /read-only/ })],
       });
     },
   };
@@ -111,7 +115,7 @@ const postgresWithStandby: Backend = {
     const primary = await ownServer('postgres', defer, PG_SETTINGS);
     const front = await frontOf(primary, defer);
     const url = primary.url.replace(String(primary.port), String(front.port));
-    const switchover: Day = {
+    const switchover: Scenario = {
       name: 'switched over',
       async run({ outlast }) {
         const standby = await startStandby(primary, PG_SETTINGS);
@@ -128,7 +132,7 @@ const postgresWithStandby: Backend = {
     };
     return {
       setups: setupsOf(PG_POOLS, (options, _row, name) => pgPlace({ url }, name, options, defer)),
-      days: [switchover],
+      scenarios: [switchover],
     };
   },
 };
@@ -170,7 +174,7 @@ const mysql: Backend = {
     const readOnly = (isOn: boolean) => run(`set global read_only = ${isOn}`);
     return {
       setups,
-      days: [away([server], /ECONNREFUSED/), refusing('read-only', readOnly, { cause: /read.only/ })],
+      scenarios: [away([server], /ECONNREFUSED/), refusing('read-only', readOnly, { cause: /read.only/ })],
     };
   },
 };
@@ -205,7 +209,7 @@ const mongodb: Backend = {
       onMongodb(server, isDown ? { replSetStepDown: 600, force: true } : { replSetFreeze: 0 });
     return {
       setups: mongodbSetups(server.url),
-      days: [
+      scenarios: [
         // A relay's renewal of limits ends at a deadline of its own, while the driver looks for a server.
         away([server], /ECONNREFUSED|finds no primary|renewing the slots of limits did not finish/),
         refusing('no primary', stepDown, { cause: /not primary|primary/i }),
@@ -224,7 +228,7 @@ const mongodbSet: Backend = {
       if ((await set.primary()) === member)
         await eventually(() => onMongodb(member, { replSetStepDown: 20 }));
     }
-    return { setups: mongodbSetups(set.url), days: [inTurn(set.members, handOver)] };
+    return { setups: mongodbSetups(set.url), scenarios: [inTurn(set.members, handOver)] };
   },
 };
 
@@ -258,7 +262,7 @@ function etcd(name: string, size: number): Backend {
         refusing('space alarm', alarm, { cause: /space exceeded|alarm for space/ }),
         away(members, /UNAVAILABLE|ECONNREFUSED|circuit breaker/i),
       ];
-      return { setups, days: size === 1 ? alone : [inTurn(members)] };
+      return { setups, scenarios: size === 1 ? alone : [inTurn(members)] };
     },
   };
 }

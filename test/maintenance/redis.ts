@@ -5,8 +5,8 @@ import { Cluster, Redis, type RedisOptions } from 'ioredis';
 import { createClient } from 'redis';
 import type { Row, Site } from '../silence/row.js';
 import { addressOf, printedOptions } from './clients.js';
-import type { Backend, Day, Setup } from './contract.js';
-import { away, LONG_MS } from './days.js';
+import type { Backend, Scenario, Setup } from './contract.js';
+import { away, LONG_MS } from './scenarios.js';
 import { frontOf } from './front.js';
 import { eventually, ownServer } from './servers.js';
 
@@ -66,7 +66,7 @@ function setupsAt(ports: readonly number[], defer: Defer): Setup[] {
 }
 
 /** The servers read their data again, slowly, and refuse commands meanwhile. The connections stay open. */
-function loading(operators: readonly Redis[]): Day {
+function loading(operators: readonly Redis[]): Scenario {
   const all = (...command: [string, ...string[]]) =>
     Promise.all(operators.map((one) => one.call(...command)));
   return {
@@ -86,7 +86,7 @@ function loading(operators: readonly Redis[]): Day {
 }
 
 /** The servers become replicas of a primary that never answers, so they keep their data. */
-function readOnly(operators: readonly Redis[]): Day {
+function readOnly(operators: readonly Redis[]): Scenario {
   return {
     name: 'read-only',
     async run({ outlast }) {
@@ -115,7 +115,7 @@ function servers(name: string, count: number, takes: Backend['takes']): Backend 
       // ioredis 6 gives its commands up after 73 s.
       return {
         setups: setupsAt(ports, defer),
-        days: [loading(operators), readOnly(operators), away(all, cause, 80_000)],
+        scenarios: [loading(operators), readOnly(operators), away(all, cause, 80_000)],
       };
     },
   };
@@ -129,7 +129,7 @@ const replicated: Backend = {
     const [primary, replica] = [ioredisAt(first.port, defer), ioredisAt(second.port, defer)];
     await replica.replicaof('127.0.0.1', first.port);
     const front = await frontOf(first, defer);
-    const switchover: Day = {
+    const switchover: Scenario = {
       name: 'switched over',
       async run({ outlast }) {
         await eventually(() => primary.call('failover'));
@@ -142,7 +142,7 @@ const replicated: Backend = {
         await first.shutDown();
       },
     };
-    return { setups: setupsAt([front.port], defer), days: [switchover] };
+    return { setups: setupsAt([front.port], defer), scenarios: [switchover] };
   },
 };
 
@@ -199,7 +199,7 @@ const cluster: Backend = {
         withOptions('ioredis, manual', printedOptions('ioredis')),
         withOptions('ioredis, defaults', {}),
       ],
-      days: [{ name: 'resharded', run: () => reshard(started.masters, defer) }],
+      scenarios: [{ name: 'resharded', run: () => reshard(started.masters, defer) }],
     };
   },
 };

@@ -8,17 +8,17 @@ const TICK_MS = 500;
 const PATIENCE_MS = 90_000;
 
 /** One row with one setup, under steady traffic: it gets its next piece of work when the last one is done. */
-export class Copy {
+export class PartUnderTest {
   readonly name: string;
-  /** What each day has shown, by its name. */
+  /** What each scenario has shown, by its name. */
   readonly findings = new Map<string, string>();
   readonly #ended = new AbortController();
   #part: Running | undefined;
-  #told: unknown[] = [];
+  #errors: unknown[] = [];
   #done = 0;
   /** Whether it has work that is not done. There is none while the server refuses the test's own client. */
-  #owes = false;
-  /** Whether its work has stopped for good, so that later days can show nothing. */
+  #hasOpenWork = false;
+  /** Whether its work has stopped for good, so that later scenarios can show nothing. */
   #hasStopped = false;
 
   constructor(
@@ -41,7 +41,7 @@ export class Copy {
       ...{ name, copy: 0, leaseMs: 10_000, timeoutMs: 5_000, defer },
       ...{ db: noDatabase, pgPool: noDatabase, directDb: noDatabase },
       ...(await this.setup.place(this.row, name)),
-      tell: (error) => void (this.#told = [...this.#told.slice(-50), error]),
+      tell: (error) => void (this.#errors = [...this.#errors.slice(-50), error]),
     });
     this.#part = part;
     defer(() => (this.#ended.abort(), part.close({ drainMs: 0 })));
@@ -52,7 +52,7 @@ export class Copy {
   }
 
   /** Resolves with what the row says or does in this trouble. */
-  async admit({ cause, isOutage = false, spares }: Trouble): Promise<string> {
+  async expectReported({ cause, isOutage = false, spares }: Trouble): Promise<string> {
     const part = this.#running();
     const { givesUp } = this.setup;
     const words = (isOutage ? givesUp : undefined) ?? cause;
@@ -64,23 +64,23 @@ export class Copy {
     const tellsOnlyCallers = !isOutage && this.row.withoutRefusals !== undefined;
     const isInHealth = () =>
       part.health().status !== 'working' && words.test(textOf(part.health().lastError));
-    const admits = () =>
-      (tellsOnlyCallers || isInHealth()) && this.#told.some((error) => words.test(textOf(error)));
+    const isReported = () =>
+      (tellsOnlyCallers || isInHealth()) && this.#errors.some((error) => words.test(textOf(error)));
     let idleTicks = 0;
     const isUnaffected = () => {
-      idleTicks = this.#owes ? 0 : idleTicks + 1;
+      idleTicks = this.#hasOpenWork ? 0 : idleTicks + 1;
       const isRefusedOutside = idleTicks > 10 || spares?.(this.row) === true;
       return this.#done > doneBefore + 1 || (isRefusedOutside && part.health().status === 'working');
     };
     await this.#until(
       `naming ${String(words)}`,
-      () => this.#asksForRestart() || admits() || (!isOutage && isUnaffected()),
+      () => this.#asksForRestart() || isReported() || (!isOutage && isUnaffected()),
     );
     if (this.#asksForRestart()) {
       this.#hasStopped = true;
       return 'stops, and asks for a restart';
     }
-    if (!admits()) return 'unaffected';
+    if (!isReported()) return 'unaffected';
     if (isOutage && !probe(part, 'live')) throw this.#broken('alive');
     if (!isInHealth()) return 'tells its caller the cause';
     this.#hasStopped = words === givesUp;
@@ -96,7 +96,7 @@ export class Copy {
     });
     const seconds = Math.round((systemRuntime.monotonic() - begun) / 1_000);
     await this.#until('healthy', () => this.#running().health().status === 'working');
-    this.#told = [];
+    this.#errors = [];
     return `back in ${seconds} s`;
   }
 
@@ -113,10 +113,10 @@ export class Copy {
       await sleep(systemRuntime, pauseMs, { signal });
       const isDone = await part.work().catch(() => undefined);
       if (isDone === undefined) continue;
-      this.#owes = true;
+      this.#hasOpenWork = true;
       const ask = () => Promise.resolve().then(isDone);
       while (!(await ask().catch(() => false))) await sleep(systemRuntime, TICK_MS, { signal });
-      this.#owes = false;
+      this.#hasOpenWork = false;
       this.#done++;
     }
   }
@@ -130,10 +130,10 @@ export class Copy {
 
   #broken(what: string): Error {
     const { status, lastError } = this.#running().health();
-    const told = [...new Set(this.#told.map((error) => textOf(error).slice(0, 400)))]
+    const errors = [...new Set(this.#errors.map((error) => textOf(error).slice(0, 400)))]
       .slice(-2)
       .join('\n    ');
-    return new Error(`not ${what}; it is ${status} with ${textOf(lastError)}, and told:\n    ${told}`);
+    return new Error(`not ${what}; it is ${status} with ${textOf(lastError)}, and reported:\n    ${errors}`);
   }
 
   #running(): Running {
