@@ -6,6 +6,7 @@ import { OutboxError } from '../errors.js';
 import type { LogRun } from '../run/synchronize.js';
 import { Backlog, type BacklogOptions } from './backlog.js';
 import { readCatalog } from './catalog.js';
+import type { SourceConnection } from './connection.js';
 import { Interruption, LogLost } from './interruptions.js';
 import { LogStream } from './log-stream.js';
 import {
@@ -16,7 +17,7 @@ import {
   relationOf,
   sourceChanged,
 } from './position.js';
-import { Rounds } from './rounds.js';
+import { type RoundParts, Rounds } from './rounds.js';
 import { inspectServer, readEnd, type Server } from './server.js';
 import { leadName, Session, type SessionOptions } from './session.js';
 import { Snapshot } from './snapshot.js';
@@ -30,6 +31,20 @@ export interface FollowOptions extends SessionOptions {
   readonly tables: readonly string[];
   readonly report: ErrorReporter;
 }
+
+/** A session that holds the lock, with the target's records at that moment. */
+interface Lead {
+  readonly control: SourceConnection;
+  readonly server: Server;
+  readonly stored: StoredPosition | undefined;
+  readonly relation: ReturnType<typeof relationOf> | undefined;
+  /** The names of the tables that the target has, as JSON. */
+  readonly known: string | undefined;
+}
+
+/** A log that is being read. */
+interface Reading
+  extends Pick<RoundParts, 'graph' | 'backlog' | 'log'>, Pick<BacklogOptions, 'cataloguedAt'> {}
 
 const BATCH_BYTES = 8 * 2 ** 20;
 /** A migration in several steps interrupts a few sessions in a row. */
@@ -135,7 +150,15 @@ export class Follower {
   }
 
   async *#follow(session: Session): AsyncGenerator<Batch, never> {
-    const { tables, report, runtime } = this.options;
+    const lead = await this.#takeLead(session);
+    const reading = await this.#openLog(session, lead);
+    const rounds = await this.#prepareRounds(session, lead, reading);
+    return yield* rounds.run();
+  }
+
+  /** Waits for the lock, and then reads the target's position. Until then, another process may still move that position. */
+  async #takeLead(session: Session): Promise<Lead> {
+    const { tables } = this.options;
     const [run, status] = [this.#run, this.#status];
     const control = await session.connect();
     const server = await inspectServer(control);
@@ -146,8 +169,16 @@ export class Follower {
     this.#stored = await run.position();
     const stored = this.#stored === undefined ? undefined : readPosition(this.#stored);
     const relation = stored && relationOf(stored, server.identity);
-    const known = await run.history();
+    return { control, server, stored, relation, known: await run.history() };
+  }
 
+  /**
+   * Reads the catalog, and begins to read the log. The end of the log is read first, so every migration that the catalog may lack
+   * comes after that place, and interrupts the session. The guard starts after the last query on `control`, which it takes over.
+   */
+  async #openLog(session: Session, { control, server, stored, relation }: Lead): Promise<Reading> {
+    const { tables, runtime } = this.options;
+    const [run, status] = [this.#run, this.#status];
     const cataloguedAt = await readEnd(control, server);
     const catalog = await readCatalog(control, server, tables);
     refuse(catalog.obstacles);
@@ -175,9 +206,20 @@ export class Follower {
           status.changed(Math.min(runtime.now(), clockMs + 1_000 * (time + 1)));
       },
     );
+    return { graph, backlog, log, cataloguedAt };
+  }
+
+  /** Opens the snapshots, and reads the log up to the catalog, so that the first round knows of all earlier migrations. */
+  async #prepareRounds(
+    session: Session,
+    { server, stored, known }: Lead,
+    { graph, backlog, log, cataloguedAt }: Reading,
+  ): Promise<Rounds> {
+    const { report } = this.options;
+    const [run, status] = [this.#run, this.#status];
     const size = { rows: run.batchSize ?? 5_000, bytes: BATCH_BYTES };
     const open = async (): Promise<Snapshot> =>
-      new Snapshot(await session.connect(), session, size, !isMariadb);
+      new Snapshot(await session.connect(), session, size, !server.isMariadb);
     const snapshot = await open();
     const previousSnapshots = graph.followed.some(({ toParents }) => toParents.length > 0)
       ? [await open(), await open()]
@@ -194,11 +236,11 @@ export class Follower {
     }
     const history = JSON.stringify(graph.followed.map(({ name }) => name).sort());
     const parts = { session, server, graph, backlog, log, snapshot, previousSnapshots, size, status, report };
-    return yield* new Rounds({
+    return new Rounds({
       ...parts,
       isEmpty: stored === undefined,
       history: history === known ? undefined : history,
-    }).run();
+    });
   }
 
   /** The stored places, or the reason why all tables have to be read. */

@@ -45,29 +45,8 @@ export class Pending {
   addRow(table: WatchedTable, change: RowChange, sequence: number): void {
     const { before } = change;
     const after = change.after?.map((value, index) => (value === undefined ? before?.[index] : value));
-    if (table.isFollowed) {
-      const { length } = table.key;
-      const isMoved = before === undefined || after?.some((value, at) => at < length && value !== before[at]);
-      if (before !== undefined) this.#addImage(table, before, sequence);
-      if (after !== undefined && isMoved === true) this.#addImage(table, after, sequence);
-    }
-    if (table.toChildren.length === 0) return;
-
-    const isUpdate = before !== undefined && after !== undefined;
-    const changes = (columns: readonly SourceColumn[]): boolean =>
-      columns.some((column) => {
-        const at = table.read.indexOf(column);
-        return at < 0 || before?.[at] !== after?.[at];
-      });
-    // A cascade may later reach this row by a value that no snapshot has, and go on to its children.
-    const isReachable = table.toParents.some(({ columns }) => !isUpdate || changes(columns));
-    for (const link of table.toChildren) {
-      const isChanged = !isUpdate || changes(link.parentColumns);
-      const action = before === undefined ? 'none' : after === undefined ? link.onDelete : link.onUpdate;
-      if (isChanged && action !== 'none') this.fired.set(link, sequence);
-      else if (!isReachable && !(isChanged && table.toParents.length > 0)) continue;
-      for (const image of [before, after]) if (image !== undefined) this.#addValues(link, image, sequence);
-    }
+    if (table.isFollowed) this.#addKeys(table, before, after, sequence);
+    if (table.toChildren.length > 0) this.#addCascadeStarts(table, before, after, sequence);
   }
 
   addKey(table: WatchedTable, key: string, sequence: number): void {
@@ -111,6 +90,46 @@ export class Pending {
         owners.delete(owner);
         for (const [text, noted] of texts) if (noted > sequence) this.#add(owners, owner, text, noted);
       }
+  }
+
+  /** Notes the row's former key, and its new one if that differs. */
+  #addKeys(
+    table: WatchedTable,
+    before: RowImage | undefined,
+    after: RowImage | undefined,
+    sequence: number,
+  ): void {
+    const { length } = table.key;
+    const isMoved = before === undefined || after?.some((value, at) => at < length && value !== before[at]);
+    if (before !== undefined) this.#addImage(table, before, sequence);
+    if (after !== undefined && isMoved === true) this.#addImage(table, after, sequence);
+  }
+
+  /** Notes the links that the change sets off, and the values by which to search for the row's children. */
+  #addCascadeStarts(
+    table: WatchedTable,
+    before: RowImage | undefined,
+    after: RowImage | undefined,
+    sequence: number,
+  ): void {
+    const isUpdate = before !== undefined && after !== undefined;
+    const changes = (columns: readonly SourceColumn[]): boolean =>
+      !isUpdate ||
+      columns.some((column) => {
+        const at = table.read.indexOf(column);
+        return at < 0 || before[at] !== after[at];
+      });
+    const changesParent = table.toParents.some(({ columns }) => changes(columns));
+    for (const link of table.toChildren) {
+      const changesReferred = changes(link.parentColumns);
+      const action = before === undefined ? 'none' : after === undefined ? link.onDelete : link.onUpdate;
+      const fires = changesReferred && action !== 'none';
+      // A cascade from a parent may reach this row, or its children, by a value that no snapshot has.
+      const mayHideCascade = changesParent || (changesReferred && table.toParents.length > 0);
+      if (fires) this.fired.set(link, sequence);
+      if (!fires && !mayHideCascade) continue;
+      for (const image of [before, after]) if (image !== undefined) this.#addValues(link, image, sequence);
+    }
   }
 
   #addImage(table: WatchedTable, image: RowImage, sequence: number): void {

@@ -77,7 +77,12 @@ export class Snapshot {
     for await (const rows of this.#where(table, table.columns, table.key, keys, split)) {
       const { changes, bytes } = pageOf(table, rows);
       // A collation finds one row for several spellings.
-      yield { changes: changes.filter(({ key }) => found.size < found.add(key).size), bytes };
+      const unseen = changes.filter(({ key }) => {
+        const isNew = !found.has(key);
+        found.add(key);
+        return isNew;
+      });
+      yield { changes: unseen, bytes };
     }
     const gone = keys.filter((key) => !found.has(key));
     for (let at = 0; at < gone.length; at += MAX_VALUES) {
