@@ -51,7 +51,7 @@ export interface SourceTable {
 /** Changes that travel together. */
 export interface ChangeBatch<Row> {
   readonly changes: readonly Change<Row>[];
-  /** The place in the source from which `collect` goes on after this batch. */
+  /** The place in the source from which `collect` continues after this batch. */
   readonly position: string;
   /**
    * Whether the target deletes all its records first, as after a TRUNCATE. If a full load begins with it, a target may instead
@@ -84,7 +84,7 @@ export interface ChangeBatch<Row> {
   readonly repairable?: boolean;
   /**
    * Only for a target with `reloads`: the batch belongs to a reload of some tables. Its batches come in a call of `receiveWhole`
-   * of their own, while other calls go on. They are collected apart from the records, and replace those at the `end`, which must
+   * of their own, while other calls continue. They are collected apart from the records, and replace those at the `end`, which must
    * follow the saved position `after`. The step `cancel` is for the run: it gives up every call that has not ended.
    */
   readonly reload?: {

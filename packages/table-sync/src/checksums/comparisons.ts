@@ -181,7 +181,7 @@ export class Comparisons {
       new OutboxError(
         'TABLE_LEFT_PUBLICATION',
         `table ${id} is no longer in publication ${this.source.publication}: it was taken out, dropped, renamed or rebuilt. ` +
-          'To go on copying it, publish it again; otherwise rename or drop its copy',
+          'To continue copying it, publish it again; otherwise rename or drop its copy',
       ),
       `the copy of ${id} gets no more changes`,
     );

@@ -50,7 +50,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       follow: {
         value: 'NAME',
         kind: 'filter',
-        help: "goes on with every change of the source's log until it is stopped; names the copy, and in PostgreSQL its slot",
+        help: "continues with every change of the source's log until it is stopped; names the copy, and in PostgreSQL its slot",
       },
       publication: {
         value: 'NAME',
@@ -83,7 +83,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         refuse(['publication', 'name', 'on-difference', 'prepare', 'end'], 'used with --follow');
       else refuse(['compare', 'max-removed-share'], 'used without --follow');
       if ('end' in values) refuse(['prepare', ...CLEANING_FLAGS], 'used without --end');
-      else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
+      else if (to === undefined) throw new InvalidOptionError('--to', to, 'the connection URL of the copy');
       if ('end' in values || 'prepare' in values) refuse(['timeout-ms'], 'used without --prepare and --end');
       const timeoutMs = numberOption('--timeout-ms', Number(values['timeout-ms'] ?? TIMEOUT_MS), {
         min: 1,
@@ -121,7 +121,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         throw new InvalidOptionError(
           '--to',
           to,
-          'the address of the copy, because a source in MySQL has no slot to drop',
+          'the connection URL of the copy, because a source in MySQL has no slot to drop',
         );
       const target = databaseOption('--to', copy.database);
       // Commands that follow no MySQL do not load the reader of its log.

@@ -141,7 +141,7 @@ export class Follower {
     const cure =
       cause instanceof LogLost
         ? 'Run `flush binary logs` in the source'
-        : 'The copy goes on once its tables are left alone. If one is truncated often, follow it in a copy of its own';
+        : 'The copy resumes when the migrations on its tables have finished. If one is truncated often, follow it in a copy of its own';
     const error = new OutboxError(
       'COPY_WAITING',
       `reading the source is interrupted again and again: ${cause.message}. ${cure}`,

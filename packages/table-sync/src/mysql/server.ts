@@ -65,7 +65,8 @@ export async function inspectServer(connection: SourceConnection): Promise<Serve
     obstacles.push(
       unsuitableSource(`the source has version ${version}: use MySQL 8.0, MariaDB 10.6 or a later one`),
     );
-  if (database === null) obstacles.push(unsuitableSource("the source's address names no database: add one"));
+  if (database === null)
+    obstacles.push(unsuitableSource("the source's connection URL names no database: add one"));
   try {
     const [[, , included = '', excluded = ''] = []] = await connection.query(statusSql);
     if (included !== '' || excluded !== '')

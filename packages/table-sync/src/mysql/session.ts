@@ -51,7 +51,7 @@ export class Session implements ConnectionLimits, Disposable {
     const where = await whereConnected(connection);
     if (where !== (this.#where ??= where))
       throw unsuitableSource(
-        "connections to the source's address reach different servers: connect to one server directly",
+        "the source's connection URL leads to different servers: connect to one server directly",
       );
     this.#connections.push(connection);
     return connection;

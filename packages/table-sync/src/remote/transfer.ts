@@ -55,7 +55,7 @@ const randomId = (): string => Buffer.from(systemRuntime.randomBytes(12)).toStri
 
 /**
  * A target that {@link serveTarget} serves elsewhere. Batches travel compressed and one at a time, so a slow target slows the
- * source. When a request or its answer is lost, run `synchronize` again: it asks the target where to go on. The parts of a large
+ * source. When a request or its answer is lost, run `synchronize` again: it asks the target where to continue. The parts of a large
  * transaction are stored one by one.
  *
  * A new load is merged into the rows, as by `sqlTables` itself, if all requests reach the same process. Otherwise it empties the tables first.

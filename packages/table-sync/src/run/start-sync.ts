@@ -58,10 +58,10 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
 const SLOW_MS = 2_000;
 
 /**
- * Runs `synchronize` again and again. Each failure goes to `onError` and shows in `health()`, and the next run goes on behind
+ * Runs `synchronize` again and again. Each failure goes to `onError` and shows in `health()`, and the next run continues behind
  * the last batch that was stored. The counts of `onProgress` start again with each run.
  *
- * If the target refuses one table of a log after the first load, that table waits for a growing time, and the others go on.
+ * If the target refuses one table of a log after the first load, that table waits for a growing time, and the others continue.
  */
 export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   const { pollMs = 1_000, onError, logger, ...steps } = options;
@@ -71,7 +71,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   let run = new Run(steps);
   /** The tables of the last run, which wait for the next. */
   let waiting: SyncHealth['tables'];
-  /** The lag of a source for which it goes on growing between two runs. */
+  /** The lag of a source for which it continues growing between two runs. */
   let lagBetweenRuns: (() => number | undefined) | undefined;
   const report = errorReporter(runtime, { onError, logger });
   const refused = new WaitingTables(runtime, report);

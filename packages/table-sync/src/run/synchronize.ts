@@ -48,7 +48,7 @@ export interface SyncProgress {
 
 /** Options of {@link synchronize}. */
 export interface SynchronizeOptions<Row> extends ValidationOptions<Row> {
-  /** Names the run: one with the same name goes on where the last ended. One name per source. 1 to 255 bytes. */
+  /** Names the run: one with the same name continues where the last ended. One name per source. 1 to 255 bytes. */
   readonly name: string;
   readonly from: SyncSource<Row>;
   readonly to: SyncTarget<Row>;
@@ -70,7 +70,7 @@ export interface SynchronizeOptions<Row> extends ValidationOptions<Row> {
 
 /**
  * Brings everything from a source to a target, and resolves when the source has no more. Rejects with the first error of
- * source or target, and with the signal's reason; call it again to go on after the last batch that was stored, or
+ * source or target, and with the signal's reason; call it again to continue after the last batch that was stored, or
  * let `startSync` do that.
  */
 export async function synchronize<Row>(options: SynchronizeOptions<Row>): Promise<SyncProgress> {

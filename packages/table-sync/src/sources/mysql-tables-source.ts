@@ -17,7 +17,7 @@ import type { SyncSource } from '../contract.js';
 export interface MysqlTablesSourceOptions extends ErrorReportOptions {
   /**
    * Returns a new connection of `mysql2` or `mysql2/promise` to the source's database, such as `() => createConnection(url)`. The
-   * source opens three, or five if foreign keys cascade, and closes them. Its user needs the rights SELECT, REPLICATION SLAVE and
+   * source opens three, or five if foreign keys cascade, and closes them. Its user needs the privileges SELECT, REPLICATION SLAVE and
    * REPLICATION CLIENT.
    */
   readonly connect: () => object | PromiseLike<object>;

@@ -45,7 +45,7 @@ export async function clearTables(
     if ((await tx.query(`select 1 from ${scope} limit 1`)).rowCount > 0)
       throw new OutboxError(
         'TARGET_NOT_EMPTY',
-        `${path} has rows, but no position says that they are a copy of this source. Check the address and the run's name; ` +
+        `${path} has rows, but no position says that they are a copy of this source. Check the connection URL and the run's name; ` +
           'if both are right, empty the table',
       );
   const emptied = tables.filter((table) => reset === true || isTruncated(table));

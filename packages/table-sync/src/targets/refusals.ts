@@ -94,7 +94,7 @@ export function refused(error: unknown, tables: readonly string[]): WriteRefused
       `the copy refuses a write${tables.length > 0 ? ` to ${tables.join(', ')}` : ''}: ${describeError(error)}` +
         (isNamed(error)
           ? ''
-          : ". Give the copy the source's types and constraints, and its role the right to write"),
+          : ". Give the copy the source's types and constraints, and its role the privilege to write"),
       { cause: error },
     );
   // For violated keys, the writer has already asked for every reload that could help.

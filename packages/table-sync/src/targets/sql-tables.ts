@@ -44,8 +44,8 @@ export interface SqlTablesOptions extends ValueOptions, ErrorReportOptions {
  * tables must exist with the source's keys, be empty at first, and be written by nobody else. A table whose copy would be
  * the target's own `sync_position` or `quorate_migration` is left out.
  *
- * A table that is loaded again is merged into its rows, so a row that the source still has is never deleted. That needs the right
- * to create temporary tables, and a second connection of `db` for the other tables to go on meanwhile.
+ * A table that is loaded again is merged into its rows, so a row that the source still has is never deleted. That needs the privilege
+ * to create temporary tables, and a second connection of `db` for the other tables to continue meanwhile.
  */
 export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   optionNames('options', options, {

@@ -253,6 +253,6 @@ function overtaken(name: string, saved: string | undefined): OutboxError {
   return new OutboxError(
     'SYNC_OVERTAKEN',
     `the position of ${describeValue(name)} is now ${describeValue(saved)}: another run has moved it, or the target was restored; ` +
-      'synchronize again to go on there',
+      'synchronize again to continue there',
   );
 }
