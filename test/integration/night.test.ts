@@ -152,7 +152,7 @@ it('the nightly jobs name scripts and files that exist', ({ expect }) => {
   expect(jobs.map(({ name }) => name)).toContain('simulations/raft-core');
   for (const command of jobs.map((job) => ('command' in job ? job.command : job.round(1, 1)))) {
     expect(Object.keys(scripts)).toContain(/npm (?:run )?(\S+)/.exec(command)?.[1]);
-    for (const path of command.split(' ').filter((word) => word.includes('/')))
+    for (const path of command.split(' ').filter((word) => word.includes('/') && !word.startsWith('--')))
       expect(existsSync(join(root, path)), path).toBe(true);
   }
 });

@@ -8,6 +8,7 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { NEWEST_JOBS } from './newest.js';
 import type { FixedJob, Job, SeededJob } from './runner.js';
 
 const SOAKED = ['postgres', 'mysql', 'mongodb'];
@@ -52,7 +53,7 @@ const ONLY_FOR_A_RELEASE = {
   'installs/orms': 'npm run test:installs -- orms',
   'installs/frameworks': 'npm run test:installs -- frameworks',
   'other-runtimes': 'npm run test:other-runtimes',
-  newest: 'npm run test:newest',
+  ...NEWEST_JOBS,
   maintenance: 'TEST_TIER=night npm test -- test/integration/maintenance.test.ts',
   'replicas/primary': 'npm run chaos -- --replicas --mode primary --seed 1',
   'replicas/quorum': 'npm run chaos -- --replicas --mode quorum --seed 2',
