@@ -6,7 +6,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, posix, resolve } from 'node:path';
 import { build, neededTarballs, pack } from './bundle.mjs';
-import { manualLink } from './docs/packed-manual.mjs';
+import { installedLink, manualLink } from './docs/packed-manual.mjs';
 import { relinked } from './docs/relink.mjs';
 import { examples, folderOf, isOurs, manifestOf, root, shellWord } from './packed.mjs';
 
@@ -96,7 +96,9 @@ function readme() {
   const page = relinked(`examples/${name}/README.md`, (target) => {
     const path = posix.relative(`examples/${name}`, target);
     if (path.startsWith('src/')) return path;
-    return 'quorate' in tarballs ? manualLink('node_modules/quorate', target) : undefined;
+    return 'quorate' in tarballs
+      ? manualLink('node_modules/quorate', target)
+      : installedLink(Object.keys(tarballs), target);
   });
   const [, text] = /## Take it with you\n\n```[^`]*```\n\n(.*)/s.exec(page);
   return [

@@ -1,8 +1,10 @@
 // The `src` of an example must work outside the repository. `npm run test:installs -- examples` runs each one there.
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
+import { installedLink, writePages } from '../scripts/docs/packed-manual.mjs';
 
 const root = join(import.meta.dirname, '..');
 const read = (...path: string[]) => readFileSync(join(root, ...path), 'utf8');
@@ -28,6 +30,18 @@ it.each(examples)('the application of %s imports only its own files and publishe
       else expect(Object.keys(dependencies), file).toContain(/^(@[^/]+\/)?[^/]+/.exec(path)?.[0]);
     }
   }
+});
+
+it('the README of a copy links to the pages that its small packages install', () => {
+  const project = mkdtempSync(join(tmpdir(), 'example-links-'));
+  onTestFinished(() => rmSync(project, { recursive: true }));
+  writePages('replicated-log', join(project, 'node_modules/@quorate/replicated-log'));
+  const linkTo = (page: string) => installedLink(['@quorate/replicated-log'], page);
+  expect(readFileSync(join(project, linkTo('docs/replicated-log/operations.md')), 'utf8')).toContain(
+    '## Start three nodes',
+  );
+  expect(linkTo('docs/guides/consensus.md')).toBeUndefined();
+  expect(linkTo('docs/transport/options.md')).toBeUndefined();
 });
 
 it.each([

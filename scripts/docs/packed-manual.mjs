@@ -36,6 +36,13 @@ export function manualLink(quorate, page) {
   return USERS_PAGES.includes(page) ? posix.join(quorate, placeIn('quorate', page)) : undefined;
 }
 
+/** The link to a page from the root of a project that has installed these small packages. Undefined if none of them has the page. */
+export function installedLink(names, page) {
+  const owner = OWNERS[page] ?? page.split('/')[1];
+  if (!USERS_PAGES.includes(page) || !names.includes(`@quorate/${owner}`)) return undefined;
+  return `node_modules/@quorate/${owner}/${placeIn(owner, page)}`;
+}
+
 /** Writes the pages of a package into its folder. `bundled` says that it is the bundle, or lies inside it. */
 export function writePages(name, folder, { bundled = false } = {}) {
   if (bundled && name !== 'quorate') {
