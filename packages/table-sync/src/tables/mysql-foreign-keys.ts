@@ -2,7 +2,7 @@
 import type { SqlConnection } from '@quorate/sql';
 
 /** A foreign key, with the names and rules that the server shows. */
-export interface MysqlForeignKey {
+interface MysqlForeignKey {
   readonly name: string;
   readonly schema: string;
   readonly table: string;

@@ -73,6 +73,13 @@ export function mayChangeValues(from: ColumnType, to: ColumnType): boolean {
   return (misreadingOf(from, to) ?? respellingOf(from, to)) !== undefined || isBytesAsText(from, to);
 }
 
+/** Whether two types of PostgreSQL are both integers or both unpadded texts. Either holds a value of the other exactly, or refuses it. */
+export function differOnlyInSize(from: ColumnType, to: ColumnType): boolean {
+  if (from.dialect !== 'postgres' || to.dialect !== 'postgres') return false;
+  const kind = kindOf('postgres', from.type);
+  return (kind === 'integer' || kind === 'text') && kind === kindOf('postgres', to.type);
+}
+
 /** A function that finds the texts of a misreading. */
 export function finderOf({ pattern, test }: Misreading): (text: string) => boolean {
   const expression = pattern === undefined ? undefined : new RegExp(pattern, 'i');

@@ -9,7 +9,7 @@ import { refused } from './refusals.js';
 import type { Copy } from './replay-log.js';
 import { crossedChange, type CrossedKeys, crossedKeys } from '../tables/crossed-keys.js';
 import { areCurrent, type Table } from '../tables/table.js';
-import { mayChangeValues } from '../tables/type-pairs.js';
+import { type ColumnType, mayChangeValues } from '../tables/type-pairs.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
@@ -159,12 +159,13 @@ export class CopyTables implements Copy {
     );
   }
 
-  /** The columns that convert their values, as a text to keep. */
-  conversions(): string {
+  /** The columns that convert their values, as a text to keep. `isHarmless` leaves out further pairs of types. */
+  conversions(isHarmless?: (from: ColumnType, to: ColumnType) => boolean): string {
     const entries = this.sources.flatMap(({ id, columns, types = [], dialect = 'postgres' }) => {
       const own = this.byId.get(id)?.layout.columns.filter((column) => {
         const type = types[columns.indexOf(column.name)];
-        return type !== undefined && mayChangeValues({ dialect, type }, column);
+        if (type === undefined) return false;
+        return mayChangeValues({ dialect, type }, column) && isHarmless?.({ dialect, type }, column) !== true;
       });
       return own === undefined || own.length === 0
         ? []

@@ -4,6 +4,7 @@ import type { ChangeBatch } from '../contract.js';
 import { CopyDiffersError } from '../errors.js';
 import { crossedRow } from '../tables/crossed-keys.js';
 import type { Table } from '../tables/table.js';
+import { differOnlyInSize } from '../tables/type-pairs.js';
 import type { CopyTables } from './copy-tables.js';
 import { refused } from './refusals.js';
 import type { Writing } from './sql-target.js';
@@ -14,6 +15,8 @@ type Batch = ChangeBatch<SqlRow>;
 interface TableRecord {
   /** That of the table's layout. */
   readonly created: string;
+  /** Only for a watermark: the copy's table, as a statement names it. */
+  readonly path?: string | undefined;
   /** The last key of one column that source and copy both had. */
   readonly sharedKey?: string | undefined;
 }
@@ -42,9 +45,11 @@ export async function checkRecords(writing: Writing, copy: CopyTables, batch: Ba
   const loaded = [batch.outdated, batch.reload?.tables, batch.states?.whole].flat();
   const kept = copy.tables.filter((table) => !loaded.includes(copy.idOf(table)) && !copy.isWaiting(table));
   if (batch.log === 'changes') await checkStoredKeys(tx, copy, kept);
-  const recreated = kept.filter(
-    (table) => ![undefined, table.layout.created].includes(before.get(copy.idOf(table))?.created),
-  );
+  const recreated = kept.filter((table) => {
+    const { created = table.layout.created, path = table.path } = before.get(copy.idOf(table)) ?? {};
+    // A watermark may continue in a table of another name, such as one for each month.
+    return created !== table.layout.created && path === table.path;
+  });
   const reason =
     tx.dialect === 'mysql'
       ? 'the table is empty, and was altered or created again in the copy'
@@ -57,7 +62,8 @@ export async function checkRecords(writing: Writing, copy: CopyTables, batch: Ba
     const { id, key } = source;
     const isShared = key.length === 1 && table.key.some((column) => table.isNamed(column, key[0] ?? ''));
     const sharedKey = isShared ? table.key[0]?.name : before.get(id)?.sharedKey;
-    now.set(id, { created: table.layout.created, sharedKey });
+    const path = batch.log === undefined ? table.path : undefined;
+    now.set(id, { created: table.layout.created, path, sharedKey });
   }
   const text = JSON.stringify(Object.fromEntries(now));
   if (text !== saved) await records.save(text);
@@ -95,7 +101,9 @@ async function unfilled(
 
 async function checkConversions({ note }: Writing, copy: CopyTables, batch: Batch): Promise<void> {
   const { log, repairable, reload, states, outdated = [] } = batch;
-  const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
+  const before = (await note.read()) ?? '{}';
+  // A watermark that starts again also brings back the rows that were pruned in the copy, so a wider column is no reason.
+  const now = copy.conversions(log === undefined ? differOnlyInSize : undefined);
   const loaded = [...outdated, ...(states?.whole ?? [])];
   if (
     repairable === true ||

@@ -1,5 +1,6 @@
 // @tier slow
 import { describe, expect, it } from 'vitest';
+import { sqlTable, synchronize } from '../../src/index.js';
 import { foreignKeysTo } from '../../src/tables/foreign-keys.js';
 import { Table } from '../../src/tables/table.js';
 import { command, copyBy, copyServers, type Ends, type Member, MEMBERS } from './copies-support.js';
@@ -131,6 +132,36 @@ describe.each(MEMBERS)('$name', (one) => {
       expect(await carry(`insert into member values (4, 9, 'Di', 4)`)).toBeUndefined();
       await expect.poll(() => lines(ends.copy), { interval: 20 }).toEqual([...STORED, '4 Di']);
       if (isLog) expect(reports).toEqual([expect.stringMatching(/COPY_OUTDATED.*created again/)]);
+    });
+
+  if (path === 'watermark')
+    it('continues in a table of another name, and sends it only the new rows', async () => {
+      const ends = await create(one, `${member('id')}; ${ROWS}`, member('id'));
+      const exportTo = (table: string) =>
+        synchronize({
+          name: 'export',
+          from: sqlTable({ db: ends.source.db, table: 'member', watermark: 'mark' }),
+          to: sqlTable({ db: ends.copy.db, table }),
+        });
+      await exportTo('member');
+      await nextSecond(ends.copy);
+      await ends.copy.sql('create table february (id int primary key, code int, name varchar(9), mark int)');
+      await ends.source.sql(`insert into member values (4, 9, 'Di', 4)`);
+      await exportTo('february');
+      expect(await lines(ends.copy, 'select id, name from february')).toEqual(['4 Di']);
+    });
+
+  if (path === 'watermark' && one.to === 'postgres')
+    it('does not load a table again whose columns were only widened', async () => {
+      const wide = 'create table member (id bigint primary key, code int, name text, mark int)';
+      const ends = await create(one, wide, member('id'));
+      const { carry } = copyBy(one, ends, ['member']);
+      await carry(ROWS);
+      await ends.copy.sql(
+        'delete from member where id = 1; alter table member alter id type bigint, alter name type text',
+      );
+      expect(await carry(`insert into member values (4, 9, 'Di', 4)`)).toBeUndefined();
+      expect(await lines(ends.copy)).toEqual(['2 Bob', '3 Cy', '4 Di']);
     });
 
   if (follows && one.to === 'mysql')
