@@ -30,7 +30,7 @@ it('the application starts a killed leader again, says so, and the node catches 
     await rm(cwd, { recursive: true, force: true });
   });
   let output = '';
-  app.stdout.on('data', (text) => (output += text));
+  app.stdout.on('data', (text: Buffer) => (output += text.toString()));
 
   async function kv(nodes: string[], ...args: string[]) {
     const lines: string[] = [];
