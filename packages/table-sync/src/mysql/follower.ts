@@ -6,17 +6,18 @@ import { OutboxError } from '../errors.js';
 import type { LogRun } from '../run/synchronize.js';
 import { Backlog, type BacklogOptions } from './backlog.js';
 import { readCatalog } from './catalog.js';
+import type { SourceConnection } from './connection.js';
 import { Interruption, LogLost } from './interruptions.js';
 import { LogStream } from './log-stream.js';
 import {
   comparePlaces,
-  type Place,
-  type Position,
+  type FileOffset,
+  type StoredPosition,
   readPosition,
   relationOf,
   sourceChanged,
 } from './position.js';
-import { Rounds } from './rounds.js';
+import { type RoundParts, Rounds } from './rounds.js';
 import { inspectServer, readEnd, type Server } from './server.js';
 import { leadName, Session, type SessionOptions } from './session.js';
 import { Snapshot } from './snapshot.js';
@@ -30,6 +31,20 @@ export interface FollowOptions extends SessionOptions {
   readonly tables: readonly string[];
   readonly report: ErrorReporter;
 }
+
+/** A session that holds the lock, with the target's records at that moment. */
+interface Lead {
+  readonly control: SourceConnection;
+  readonly server: Server;
+  readonly stored: StoredPosition | undefined;
+  readonly relation: ReturnType<typeof relationOf> | undefined;
+  /** The names of the tables that the target has, as JSON. */
+  readonly known: string | undefined;
+}
+
+/** A log that is being read. */
+interface Reading
+  extends Pick<RoundParts, 'graph' | 'backlog' | 'log'>, Pick<BacklogOptions, 'cataloguedAt'> {}
 
 const BATCH_BYTES = 8 * 2 ** 20;
 /** A migration in several steps interrupts a few sessions in a row. */
@@ -49,7 +64,7 @@ export class Follower {
   /** A position that the log has turned out not to continue. */
   #lost: { readonly position: string | undefined; readonly reason: string } | undefined;
   /** Whether the server is a MariaDB with another host name, and its log has yet to show that it is the same one. */
-  #isDoubted = false;
+  #isIdentityUnconfirmed = false;
   /** The tables that the target has found wrong, with the reasons, until a round has stored them. */
   #differing: LogRun['differing'];
 
@@ -104,7 +119,7 @@ export class Follower {
           cause = session.explain(error);
         }
       }
-      this.#survive(cause, isStored, pauses.attempts);
+      this.#prepareRetry(cause, isStored, pauses.attempts);
       if (last?.more === true)
         yield { changes: [], position: last.position, reload: { step: 'cancel', tables: [] } };
       await sleep(runtime, pauses.nextMs(), { signal });
@@ -112,12 +127,12 @@ export class Follower {
   }
 
   /** Prepares the next session, or throws the error that has ended this one. */
-  #survive(cause: unknown, isStored: boolean, failures: number): void {
+  #prepareRetry(cause: unknown, isStored: boolean, failures: number): void {
     if (!(cause instanceof Interruption || cause instanceof LogLost)) throw cause;
     this.#status.waitingFor = cause instanceof LogLost ? 'a new load' : 'a migration to end';
     this.#status.loading.clear();
     if (cause instanceof LogLost) {
-      if (this.#isDoubted)
+      if (this.#isIdentityUnconfirmed)
         throw sourceChanged('a MariaDB with another host name, port or data folder, and with another log');
       // A session that has stored rounds finds the loss again at their position.
       if (!isStored) this.#lost = { position: this.#stored, reason: cause.message };
@@ -126,7 +141,7 @@ export class Follower {
     const cure =
       cause instanceof LogLost
         ? 'Run `flush binary logs` in the source'
-        : 'The copy goes on once its tables are left alone. If one is truncated often, follow it in a copy of its own';
+        : 'The copy resumes when the migrations on its tables have finished. If one is truncated often, follow it in a copy of its own';
     const error = new OutboxError(
       'COPY_WAITING',
       `reading the source is interrupted again and again: ${cause.message}. ${cure}`,
@@ -135,7 +150,15 @@ export class Follower {
   }
 
   async *#follow(session: Session): AsyncGenerator<Batch, never> {
-    const { tables, report, runtime } = this.options;
+    const lead = await this.#takeLead(session);
+    const reading = await this.#openLog(session, lead);
+    const rounds = await this.#prepareRounds(session, lead, reading);
+    return yield* rounds.run();
+  }
+
+  /** Waits for the lock, and then reads the target's position. Until then, another process may still move that position. */
+  async #takeLead(session: Session): Promise<Lead> {
+    const { tables } = this.options;
     const [run, status] = [this.#run, this.#status];
     const control = await session.connect();
     const server = await inspectServer(control);
@@ -146,8 +169,16 @@ export class Follower {
     this.#stored = await run.position();
     const stored = this.#stored === undefined ? undefined : readPosition(this.#stored);
     const relation = stored && relationOf(stored, server.identity);
-    const known = await run.history();
+    return { control, server, stored, relation, known: await run.history() };
+  }
 
+  /**
+   * Reads the catalog, and begins to read the log. The end of the log is read first, so every migration that the catalog may lack
+   * comes after that place, and interrupts the session. The guard starts after the last query on `control`, which it takes over.
+   */
+  async #openLog(session: Session, { control, server, stored, relation }: Lead): Promise<Reading> {
+    const { tables, runtime } = this.options;
+    const [run, status] = [this.#run, this.#status];
     const cataloguedAt = await readEnd(control, server);
     const catalog = await readCatalog(control, server, tables);
     refuse(catalog.obstacles);
@@ -156,7 +187,7 @@ export class Follower {
     const clockMs = runtime.now() - 1_000 * Number(seconds);
     session.guard(control);
 
-    this.#isDoubted = relation === 'moved' && stored?.progress !== undefined;
+    this.#isIdentityUnconfirmed = relation === 'moved' && stored?.progress !== undefined;
     const from = this.#startOf(stored, relation === 'successor', cataloguedAt);
     const isDurable = server.isDurable && stored?.isDurable !== false;
     const backlog = new Backlog({ graph, cataloguedAt, isDurable, from });
@@ -169,17 +200,28 @@ export class Follower {
         const { lastChange } = backlog;
         backlog.add(entry, at);
         // The first entry is the file of the stored position.
-        this.#isDoubted = false;
+        this.#isIdentityUnconfirmed = false;
         // The log has whole seconds.
         if (backlog.lastChange > lastChange)
           status.changed(Math.min(runtime.now(), clockMs + 1_000 * (time + 1)));
       },
     );
+    return { graph, backlog, log, cataloguedAt };
+  }
+
+  /** Opens the snapshots, and reads the log up to the catalog, so that the first round knows of all earlier migrations. */
+  async #prepareRounds(
+    session: Session,
+    { server, stored, known }: Lead,
+    { graph, backlog, log, cataloguedAt }: Reading,
+  ): Promise<Rounds> {
+    const { report } = this.options;
+    const [run, status] = [this.#run, this.#status];
     const size = { rows: run.batchSize ?? 5_000, bytes: BATCH_BYTES };
     const open = async (): Promise<Snapshot> =>
-      new Snapshot(await session.connect(), session, size, !isMariadb);
+      new Snapshot(await session.connect(), session, size, !server.isMariadb);
     const snapshot = await open();
-    const twins = graph.followed.some(({ toParents }) => toParents.length > 0)
+    const previousSnapshots = graph.followed.some(({ toParents }) => toParents.length > 0)
       ? [await open(), await open()]
       : [];
     status.waitingFor = READING_LOG;
@@ -190,19 +232,23 @@ export class Follower {
       const reason = names.includes(table.name)
         ? this.#differing?.get(table.name)
         : `${table.name} was added to the tables to follow`;
-      if (reason !== undefined) backlog.pending.markWhole(table, { count: 0, reason });
+      if (reason !== undefined) backlog.pending.markWhole(table, { sequence: 0, reason });
     }
     const history = JSON.stringify(graph.followed.map(({ name }) => name).sort());
-    const parts = { session, server, graph, backlog, log, snapshot, twins, size, status, report };
-    return yield* new Rounds({
+    const parts = { session, server, graph, backlog, log, snapshot, previousSnapshots, size, status, report };
+    return new Rounds({
       ...parts,
       isEmpty: stored === undefined,
       history: history === known ? undefined : history,
-    }).run();
+    });
   }
 
   /** The stored places, or the reason why all tables have to be read. */
-  #startOf(stored: Position | undefined, isSuccessor: boolean, end: Place): BacklogOptions['from'] {
+  #startOf(
+    stored: StoredPosition | undefined,
+    isSuccessor: boolean,
+    end: FileOffset,
+  ): BacklogOptions['from'] {
     if (stored?.progress === undefined) return { reason: 'the first load was interrupted' };
     if (isSuccessor) return { reason: 'another server has taken the place of the source' };
     if (this.#lost !== undefined && this.#lost.position === this.#stored)

@@ -12,7 +12,7 @@ import { isForeignKeyViolation, isUniqueViolation, type SqlRow, sqlStateOf } fro
 import type { ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { OutboxError, WriteRefusedError } from '../errors.js';
 import type { Table } from '../tables/table.js';
-import { CopyKeys } from './copy-keys.js';
+import { CopyForeignKeys } from './copy-foreign-keys.js';
 import { CopyTables } from './copy-tables.js';
 import type { Describe } from './copy-writer.js';
 import { withExactKeys } from './key-spelling.js';
@@ -31,7 +31,7 @@ type Batch = ChangeBatch<SqlRow>;
 /** One reading of the catalog, which has no obstacles. */
 interface Catalog {
   readonly copy: CopyTables;
-  readonly keys: CopyKeys;
+  readonly keys: CopyForeignKeys;
 }
 
 /** The last reading, which the transactions of a target share. */
@@ -78,7 +78,7 @@ class RoundWriter implements Writer {
       changesByTable(copy, batch);
       return this.other.write(batch);
     }
-    const { tx, isWhole: hasParts, isRepeated } = this.writing;
+    const { tx, hasParts, isRepeated } = this.writing;
     if (hasParts || isRepeated || states.whole.length > 0) await this.#stage(sources, batch, states.whole);
     else {
       // An idle copy notices here that one of its tables was replaced.
@@ -127,7 +127,7 @@ class RoundWriter implements Writer {
 
   /** Collects a batch in temporary tables, and merges them after the last one. */
   async #stage(sources: readonly SourceTable[], batch: Batch, whole: readonly string[]): Promise<void> {
-    const { tx, isWhole: hasParts } = this.writing;
+    const { tx, hasParts } = this.writing;
     this.#way = 'staged';
     const isFirst = this.#staging === undefined;
     const { copy } = await (isFirst ? this.#readForMerge(sources, batch, whole) : this.#read(sources, batch));
@@ -185,7 +185,7 @@ class RoundWriter implements Writer {
   }
 
   async #adopt(copy: CopyTables, batch: Batch): Promise<Catalog> {
-    const keys = await CopyKeys.read(this.writing.tx, copy.followed());
+    const keys = await CopyForeignKeys.read(this.writing.tx, copy.followed());
     const [obstacle] = keys.obstacles();
     if (obstacle !== undefined) throw refused(obstacle, []);
     await checkRecords(this.writing, copy, batch);
