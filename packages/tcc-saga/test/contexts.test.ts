@@ -26,8 +26,9 @@ const FORMS: Record<string, (context: Context) => Context> = {
   'in a proxy that names each read and binds methods': (context) =>
     new Proxy(context, {
       get(target, key: string, receiver) {
-        if (!(key in target)) throw new Error(`no member ${key}`);
-        const value: unknown = Reflect.get(target, `${key}`, receiver);
+        const problem = `no member ${key}`;
+        if (!(key in target)) throw new Error(problem);
+        const value: unknown = Reflect.get(target, key, receiver);
         return typeof value === 'function' ? (value.bind(target) as unknown) : value;
       },
     }),
@@ -44,7 +45,7 @@ async function contextOf(kind: string): Promise<Context> {
   const begin = { id: 'a', input: { n: 1 } };
   await (kind === 'task' ? taskClient(worker, job).begin(begin) : worker.begin(saga, begin));
   await worker.drain();
-  return contexts[0] as Context;
+  return contexts[0]!;
 }
 
 describe.each([

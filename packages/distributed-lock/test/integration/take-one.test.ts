@@ -1,5 +1,6 @@
 // The function for a single claim, compared with the statement for batches on every kind of row.
 import { leaseRowBackend, lockSchema } from '@quorate/distributed-lock/postgres';
+import { systemRuntime } from '@quorate/runtime';
 import { inSchema, migrate, type SqlConnection } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase } from '@quorate/testing';
@@ -46,7 +47,9 @@ async function taker(hasFunction: boolean) {
     const table = await connection.query('select key, fence, state from quorate_lock order by key');
     await connection.query('rollback');
     const text = JSON.stringify({ answer, rows: table.rows, statements: sent.length });
-    return text.replaceAll(/\d{13}(\.\d+)?/g, (ms) => String(Math.round((Number(ms) - Date.now()) / 36e5)));
+    return text.replaceAll(/\d{13}(\.\d+)?/g, (ms) =>
+      String(Math.round((Number(ms) - systemRuntime.now()) / 36e5)),
+    );
   };
 }
 

@@ -100,7 +100,7 @@ async function fill(given: Tables) {
 function endOf(id: string, server: string | undefined): CheckedRow {
   return {
     ...{ id, fence: 3, why: 'end', error: undefined, attempts: 1, delayMs: 0, mailCount: 0 },
-    record: { status: 'completed' } as CheckedRow['record'],
+    record: { status: 'completed' },
     state: JSON.stringify({ task: true, result: id }),
     basis: {
       ...{ owner: 'me', server, unanswered: undefined, lastMessage: '', ended: [] },
@@ -138,7 +138,7 @@ async function outcomeOf(way: 'function' | 'two functions' | 'statements', given
     let answer;
     if (way === 'statements') {
       const { rows } = await client.query<{ at: number; locked: number }>(STORE, storeValues(ends));
-      const stored = rows.flatMap(({ at, locked }) => (Number(locked) === 0 ? (ends[at - 1] ?? []) : []));
+      const stored = rows.flatMap(({ at, locked }) => (locked === 0 ? (ends[at - 1] ?? []) : []));
       const limit = Math.max(0, stored.length - given.spare);
       const claims = claimsOn(client, /saga_instance_claim/, sent);
       answer = { stored, claimed: await claims.claim('me', definitions, limit, 4e6, true) };
@@ -152,7 +152,7 @@ async function outcomeOf(way: 'function' | 'two functions' | 'statements', given
       stored: answer.stored.map(({ id }) => id).toSorted(),
       claimed: answer.claimed.map((one) => ({
         ...one,
-        nowMs: hours(one.nowMs - Date.now()) === 0,
+        nowMs: hours(one.nowMs - systemRuntime.now()) === 0,
         remainingMs: hours(one.remainingMs),
       })),
       rows: (await client.query(ROWS)).rows,
@@ -198,7 +198,7 @@ describe('an end is not plain', () => {
   it.each<Partial<CheckedRow>>([
     { why: 'retry' },
     { record: { ...plain.record, status: 'compensated' } },
-    { record: { ...plain.record, reason: 'deadline' } as CheckedRow['record'] },
+    { record: { ...plain.record, reason: 'deadline' } },
     { error: 'failed' },
     { attempts: 2 },
     { delayMs: 1 },
@@ -268,7 +268,9 @@ describe('a backlog is worked off', () => {
         `grant usage on schema guarded to ${role}; grant all on all tables in schema guarded to ${role}; ` +
         'revoke execute on function guarded.saga_instance_refill_qualified from public',
     );
-    onTestFinished(async () => void (await database.db.query(`drop owned by ${role}; drop role ${role}`)));
+    onTestFinished(async () => {
+      await database.db.query(`drop owned by ${role}; drop role ${role}`);
+    });
     expect(await workOff(connect(role), 'guarded')).toEqual([0, 1]);
   });
 });
