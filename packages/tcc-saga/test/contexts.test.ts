@@ -45,7 +45,9 @@ async function contextOf(kind: string): Promise<Context> {
   const begin = { id: 'a', input: { n: 1 } };
   await (kind === 'task' ? taskClient(worker, job).begin(begin) : worker.begin(saga, begin));
   await worker.drain();
-  return contexts[0]!;
+  const [context] = contexts;
+  if (context === undefined) throw new Error(`the ${kind} has not run`);
+  return context;
 }
 
 describe.each([
