@@ -186,8 +186,11 @@ const reportedComparisons: Store<number> = {
   },
 };
 
-/** Runs statements, and resolves with the number of rows that a watermark collects afterwards. */
-async function collectedAfter(site: Site, ...statements: string[]): Promise<number> {
+/** Runs statements and then a watermark. Resolves with the number of rows that it collects, and the reports of its target. */
+async function followAfter(
+  site: Site,
+  ...statements: string[]
+): Promise<{ collected: number; reports: string[] }> {
   const { sqlTable, synchronize, syncSchema } = await import('@quorate/outbox-and-event-sync/sync');
   const own = {
     name: 'app',
@@ -196,8 +199,13 @@ async function collectedAfter(site: Site, ...statements: string[]): Promise<numb
   const db = await site.database('postgres', syncSchema, own);
   for (const statement of statements) await db.query(statement);
   const from = sqlTable({ db, table: 'marked', watermark: 'name', onError: () => undefined });
-  return (await synchronize({ name: 'marked', from, to: sqlTable({ db, table: 'copied' }) })).collected;
+  const reports: string[] = [];
+  const to = sqlTable({ db, table: 'copied', onError: (error) => void reports.push(error.message) });
+  return { collected: (await synchronize({ name: 'marked', from, to })).collected, reports };
 }
+
+const collectedAfter = async (site: Site, statement: string): Promise<number> =>
+  (await followAfter(site, statement)).collected;
 
 /** The position of a watermark that has met only nulls. */
 const nullMarks: Store<number> = {
@@ -217,8 +225,9 @@ const tableRecords: Store<number> = {
   write: (site) => collectedAfter(site, `insert into marked values (1, 'a'), (2, 'b')`),
   async read(site) {
     const statements = ['drop table copied', table('copied'), `insert into marked values (3, 'c')`];
-    // The new row is collected twice: before the copy asks for all rows, and among them.
-    assert.equal(await collectedAfter(site, ...statements), 4);
+    const { collected, reports } = await followAfter(site, ...statements);
+    assert.equal(collected, 1);
+    assert.match(reports.join(), /COPY_DIFFERS.*copied/);
   },
 };
 

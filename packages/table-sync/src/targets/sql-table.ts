@@ -327,9 +327,10 @@ export function sqlTable(options: TableOptions): SqlTable {
           checkSources(table, batch);
           const { tables: sources = [] } = batch;
           const copy = new CopyTables(sources, new Map(sources.map(({ id }) => [id, table])));
+          let warnings: readonly Error[] = [];
           // Only a table that overwrites its rows can get them a second time.
           if (isFollowed)
-            await checkRecords(writing, copy, { ...batch, repairable: !merges && !allowTriggers });
+            warnings = await checkRecords(writing, copy, { ...batch, repairable: !merges && !allowTriggers });
           else copy.findCrossedKeys(() => false);
           copy.checkKeys(batch);
           const changes = guard.admit(table, sources[0], batch.changes, writing.onWarning);
@@ -338,7 +339,11 @@ export function sqlTable(options: TableOptions): SqlTable {
             isTruncated: () => (batch.truncated ?? []).length > 0,
             onSlow: writing.onSlow,
           });
-          return mergeInto(tx, table, changes, merge);
+          const conflicts = await mergeInto(tx, table, changes, merge);
+          // A batch that is refused saves no record, so each further attempt would repeat an earlier report.
+          for (const warning of warnings)
+            guard.reporter(writing.onWarning)(warning, `${table.path} may lack earlier rows`);
+          return conflicts;
         });
       },
     };

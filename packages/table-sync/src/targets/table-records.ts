@@ -1,7 +1,7 @@
 /** A run's records of the tables that it has filled. They reveal a table that no longer has the rows which the position claims. */
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import type { ChangeBatch } from '../contract.js';
-import { CopyDiffersError } from '../errors.js';
+import { CopyDiffersError, OutboxError } from '../errors.js';
 import { crossedRow } from '../tables/crossed-keys.js';
 import type { Table } from '../tables/table.js';
 import { differOnlyInSize } from '../tables/type-pairs.js';
@@ -15,8 +15,6 @@ type Batch = ChangeBatch<SqlRow>;
 interface TableRecord {
   /** That of the table's layout. */
   readonly created: string;
-  /** Only for a watermark: the copy's table, as a statement names it. */
-  readonly path?: string | undefined;
   /** The last key of one column that source and copy both had. */
   readonly sharedKey?: string | undefined;
 }
@@ -27,8 +25,11 @@ type Records = ReadonlyMap<string, TableRecord>;
 /**
  * Compares a new reading of the catalog with the run's records, and saves it. Throws `COPY_DIFFERS` for the tables that have to be
  * read again, unless the batch does that, or its source cannot.
+ *
+ * A watermark does not read a new, empty table again, because the user may have rotated a table whose rows are already processed.
+ * The call resolves with a warning for such a table.
  */
-export async function checkRecords(writing: Writing, copy: CopyTables, batch: Batch): Promise<void> {
+export async function checkRecords(writing: Writing, copy: CopyTables, batch: Batch): Promise<OutboxError[]> {
   const { tx, records } = writing;
   const saved = (await records.read()) ?? '';
   const before: Records = new Map(
@@ -40,33 +41,41 @@ export async function checkRecords(writing: Writing, copy: CopyTables, batch: Ba
     ({ table, source }) => isByName || before.get(source.id)?.sharedKey === table.key[0]?.name,
   );
   // Only a transaction that holds the position may write.
-  if (batch.reload !== undefined && batch.more === true) return;
+  if (batch.reload !== undefined && batch.more === true) return [];
 
   const loaded = [batch.outdated, batch.reload?.tables, batch.states?.whole].flat();
   const kept = copy.tables.filter((table) => !loaded.includes(copy.idOf(table)) && !copy.isWaiting(table));
   if (batch.log === 'changes') await checkStoredKeys(tx, copy, kept);
-  const recreated = kept.filter((table) => {
-    const { created = table.layout.created, path = table.path } = before.get(copy.idOf(table)) ?? {};
-    // A watermark may continue in a table of another name, such as one for each month.
-    return created !== table.layout.created && path === table.path;
-  });
+  const recreated = kept.filter(
+    (table) => ![undefined, table.layout.created].includes(before.get(copy.idOf(table))?.created),
+  );
+  const lacking = await unfilled(tx, recreated, batch);
   const reason =
     tx.dialect === 'mysql'
       ? 'the table is empty, and was altered or created again in the copy'
       : 'the table was created again in the copy';
-  askAgain(copy, await unfilled(tx, recreated, batch), reason);
-  await checkConversions(writing, copy, batch);
+  if (batch.log !== undefined) askAgain(copy, lacking, reason);
+  await checkConversions(writing, copy, batch, lacking);
 
   const now = new Map(copy.sources.map(({ id }) => [id, before.get(id)]));
   for (const { table, source } of copy.followed()) {
     const { id, key } = source;
     const isShared = key.length === 1 && table.key.some((column) => table.isNamed(column, key[0] ?? ''));
     const sharedKey = isShared ? table.key[0]?.name : before.get(id)?.sharedKey;
-    const path = batch.log === undefined ? table.path : undefined;
-    now.set(id, { created: table.layout.created, path, sharedKey });
+    now.set(id, { created: table.layout.created, sharedKey });
   }
   const text = JSON.stringify(Object.fromEntries(now));
   if (text !== saved) await records.save(text);
+  return lacking.map(newTableWarning);
+}
+
+function newTableWarning({ path, dialect }: Table): OutboxError {
+  const change = dialect === 'mysql' ? 'replaced or altered' : 'replaced';
+  return new OutboxError(
+    'COPY_DIFFERS',
+    `the run's target has been ${change} since its last batch, and ${path} was empty. The run continues from its watermark. ` +
+      'If the table needs the earlier rows too, run `reconcile`, or give the run a new `name`',
+  );
 }
 
 function askAgain(copy: CopyTables, tables: readonly Table[], reason: string): void {
@@ -99,7 +108,13 @@ async function unfilled(
   return empty;
 }
 
-async function checkConversions({ note }: Writing, copy: CopyTables, batch: Batch): Promise<void> {
+/** The `empty` tables have no values that a former type could have changed. */
+async function checkConversions(
+  { note }: Writing,
+  copy: CopyTables,
+  batch: Batch,
+  empty: readonly Table[],
+): Promise<void> {
   const { log, repairable, reload, states, outdated = [] } = batch;
   const before = (await note.read()) ?? '{}';
   // A watermark that starts again also brings back the rows that were pruned in the copy, so a wider column is no reason.
@@ -112,7 +127,9 @@ async function checkConversions({ note }: Writing, copy: CopyTables, batch: Batc
   )
     askAgain(
       copy,
-      copy.retypedSince(before).filter((table) => !loaded.includes(copy.idOf(table))),
+      copy
+        .retypedSince(before)
+        .filter((table) => !loaded.includes(copy.idOf(table)) && !empty.includes(table)),
       "a column that had another type than the source's was altered",
     );
   if (now !== before) await note.save(now);

@@ -157,7 +157,12 @@ export class ValueGuard {
   warn(warning: Error, onWarning?: Warn): void {
     if (this.#warned.has(warning.message)) return;
     this.#warned.add(warning.message);
-    (this.#hasListener ? this.#report : (onWarning ?? this.#report))(warning, 'the copy may change values');
+    this.reporter(onWarning)(warning, 'the copy may change values');
+  }
+
+  /** Reports to the target's own listener, or else to that of the run. */
+  reporter(onWarning?: Warn): Warn {
+    return this.#hasListener ? this.#report : (onWarning ?? this.#report);
   }
 
   #admitted(table: Table, rules: readonly Rule[], change: Change<SqlRow>, onWarning?: Warn): Change<SqlRow> {

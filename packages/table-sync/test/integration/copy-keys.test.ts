@@ -1,6 +1,6 @@
 // @tier slow
 import { describe, expect, it } from 'vitest';
-import { sqlTable, synchronize } from '../../src/index.js';
+import { reconcile, sqlTable, startSync, synchronize } from '../../src/index.js';
 import { foreignKeysTo } from '../../src/tables/foreign-keys.js';
 import { Table } from '../../src/tables/table.js';
 import { command, copyBy, copyServers, type Ends, type Member, MEMBERS } from './copies-support.js';
@@ -121,7 +121,7 @@ describe.each(MEMBERS)('$name', (one) => {
       }
     });
 
-  if (follows)
+  if (path === 'changes')
     it.each(['stopped', 'running'])('fills a table that is created again while %s', async (state) => {
       const ends = await create(one, member('id'));
       const { carry, stop, reports } = copyBy(one, ends, ['member']);
@@ -131,24 +131,85 @@ describe.each(MEMBERS)('$name', (one) => {
       await ends.copy.sql(`drop table member; ${member('id')}`);
       expect(await carry(`insert into member values (4, 9, 'Di', 4)`)).toBeUndefined();
       await expect.poll(() => lines(ends.copy), { interval: 20 }).toEqual([...STORED, '4 Di']);
-      if (isLog) expect(reports).toEqual([expect.stringMatching(/COPY_OUTDATED.*created again/)]);
+      expect(reports).toEqual([expect.stringMatching(/COPY_OUTDATED.*created again/)]);
     });
 
   if (path === 'watermark')
-    it('continues in a table of another name, and sends it only the new rows', async () => {
-      const ends = await create(one, `${member('id')}; ${ROWS}`, member('id'));
-      const exportTo = (table: string) =>
-        synchronize({
-          name: 'export',
-          from: sqlTable({ db: ends.source.db, table: 'member', watermark: 'mark' }),
-          to: sqlTable({ db: ends.copy.db, table }),
-        });
-      await exportTo('member');
-      await nextSecond(ends.copy);
-      await ends.copy.sql('create table february (id int primary key, code int, name varchar(9), mark int)');
-      await ends.source.sql(`insert into member values (4, 9, 'Di', 4)`);
-      await exportTo('february');
-      expect(await lines(ends.copy, 'select id, name from february')).toEqual(['4 Di']);
+    describe('with a new table in the copy', () => {
+      const DI = `insert into member values (4, 9, 'Di', 4)`;
+      const reportOf = (table: string) =>
+        expect.stringMatching(`COPY_DIFFERS.*${table}. was empty.*reconcile.*new .name.`);
+      const unnamedKey = (table: string) =>
+        `create table ${table} (id int primary key, code int, name varchar(9), mark int)`;
+
+      async function exported(original = member('id')) {
+        const ends = await create(one, `${original}; ${ROWS}`, member('id'));
+        const reports: string[] = [];
+        const onError = (error: Error) => void reports.push(error.message);
+        const from = sqlTable({ db: ends.source.db, table: 'member', watermark: 'mark' });
+        const to = (table = 'member') => sqlTable({ db: ends.copy.db, table, onError });
+        await synchronize({ name: 'export', from, to: to() });
+        await nextSecond(ends.copy);
+        return { ...ends, from, to, reports, onError };
+      }
+
+      it.each([
+        ['dropped', 'member', `drop table member; ${member('id')}`],
+        ['rotated', 'member', `alter table member rename to january; ${unnamedKey('member')}`],
+        ['left for another', 'february', unnamedKey('february')],
+        ...(one.to === 'mysql' ? [['optimized', 'member', 'delete from member; optimize table member']] : []),
+      ])('continues, and reports once, after the table was %s', async (_, table, statements) => {
+        const { source, copy, from, to, reports } = await exported();
+        await copy.sql(statements);
+        for (const insert of [DI, `insert into member values (5, 8, 'Ed', 5)`]) {
+          await source.sql(insert);
+          expect(await synchronize({ name: 'export', from, to: to(table) })).toMatchObject({ collected: 1 });
+        }
+        expect(await lines(copy, `select id, name from ${table}`)).toEqual(['4 Di', '5 Ed']);
+        expect(reports).toEqual([reportOf(table)]);
+      });
+
+      it.each(['reconcile', 'a new name'])('fills it by %s, as the report advises', async (way) => {
+        const { source, copy, from, to } = await exported();
+        await Promise.all([copy.sql(`drop table member; ${member('id')}`), source.sql(DI)]);
+        await synchronize({ name: 'export', from, to: to() });
+        await (way === 'reconcile'
+          ? reconcile({ from, to: to() })
+          : synchronize({ name: 'new', from, to: to() }));
+        expect(await lines(copy)).toEqual([...STORED, '4 Di']);
+      });
+
+      it('reports each rotation to a running startSync', async () => {
+        const { source, copy, from, reports, onError } = await exported();
+        const to = sqlTable({ db: copy.db, table: 'member' });
+        await using sync = startSync({ name: 'export', from, to, onError, pollMs: 10 });
+        for (const id of [4, 5]) {
+          await nextSecond(copy);
+          await copy.sql(`alter table member rename to before_${id}; ${unnamedKey('member')}`);
+          await source.sql(`insert into member values (${id}, ${id}, 'Di', ${id})`);
+          await expect.poll(() => lines(copy), { interval: 20 }).toEqual([`${id} Di`]);
+        }
+        await sync.close();
+        expect(reports).toEqual([reportOf('member'), reportOf('member')]);
+      });
+
+      it('does not report it for a batch that is refused', async () => {
+        const { source, copy, from, to, reports } = await exported();
+        const checked = `alter table member add constraint low check (code < 9)`;
+        await Promise.all([copy.sql(`drop table member; ${member('id')}; ${checked}`), source.sql(DI)]);
+        await expect(synchronize({ name: 'export', from, to: to() })).rejects.toThrow(/low/);
+        await copy.sql('alter table member drop constraint low');
+        await synchronize({ name: 'export', from, to: to() });
+        expect([reports, await lines(copy)]).toEqual([[reportOf('member')], ['4 Di']]);
+      });
+
+      it('continues although the new table has a corrected type', async () => {
+        const textual = member('id').replace('code int', 'code varchar(9)');
+        const { source, copy, from, to, reports } = await exported(textual);
+        await Promise.all([copy.sql(`drop table member; ${textual}`), source.sql(DI)]);
+        await synchronize({ name: 'export', from, to: to() });
+        expect([reports, await lines(copy)]).toEqual([[reportOf('member')], ['4 Di']]);
+      });
     });
 
   if (path === 'watermark' && one.to === 'postgres')
