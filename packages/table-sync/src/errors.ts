@@ -20,7 +20,7 @@ export class CopyDiffersError extends OutboxError {
   }
 }
 
-/** The target cannot take a reload of single tables now. The run goes on with a new load of all. */
+/** The target cannot take a reload of single tables now. The run continues with a new load of all. */
 export class ReloadRefusedError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#ReloadRefusedError';
 
@@ -33,7 +33,7 @@ export class ReloadRefusedError extends OutboxError {
 export interface Refusal {
   readonly code: string;
   readonly reason: string;
-  /** The `id`s of the tables at fault. Empty if the run cannot go on without them. */
+  /** The `id`s of the tables at fault. Empty if the run cannot continue without them. */
   readonly tables: readonly string[];
   /** Whether the source's present rows may be accepted, although this change was not. */
   readonly mayReload: boolean;
