@@ -13,7 +13,7 @@
  *
  * The connections that Quorate keeps for good do not count towards the pool's size. For those of the application, see `pool-admission.ts`.
  *
- * Every place is a connection that the user's pool has given out. A spare connection may have other rights.
+ * Every place is a connection that the user's pool has given out. A spare connection may have other privileges.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import {

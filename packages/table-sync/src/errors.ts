@@ -20,7 +20,7 @@ export class CopyDiffersError extends OutboxError {
   }
 }
 
-/** The target cannot take a reload of single tables now. The run goes on with a new load of all. */
+/** The target cannot take a reload of single tables now. The run continues with a new load of all. */
 export class ReloadRefusedError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#ReloadRefusedError';
 

@@ -7,7 +7,7 @@
  *
  * A timestamp of whole seconds is shared by all writes of that second, also by later ones with lower keys. So a position must
  * not enter a second before that second is over. The run notes the highest mark and waits a second; marks up to that one are then
- * settled.
+ * settled. No mark is ever compared with a clock.
  *
  * A row that changes every second is never settled. With `mayRepeat`, rows with later marks are collected too. They do not move
  * the position, so the next run reads them again. Otherwise the run keeps the newest page from before the wait, and collects those

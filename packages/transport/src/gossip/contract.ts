@@ -37,7 +37,7 @@ export interface GossipOptions extends ErrorReportOptions {
    */
   readonly periodMs?: number;
   /**
-   * How long to wait for an answer of a seed, in milliseconds. After that, this node is alone for now and goes on
+   * How long to wait for an answer of a seed, in milliseconds. After that, this node is alone for now and keeps
    * asking.
    * @defaultValue 5_000
    */
