@@ -1,5 +1,6 @@
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { readerSettings } from '../src/changes/pg-changes-settings.js';
 import { ShutdownWatch } from '../src/changes/pg-shutdown-watch.js';
 
 /** A watch beside a server that refuses connections, as in a smart shutdown and in a fast one. */
@@ -36,4 +37,26 @@ describe('while the server shuts down, a stream', () => {
     await runtime.advance(3_000);
     expect(stream.isEnded).toBe(true);
   });
+});
+
+it('a check leaves the client of the stream alone if connect has only that one', async () => {
+  const runtime = createVirtualRuntime();
+  const client = {
+    replication: 'database',
+    on: vi.fn(),
+    connect: vi.fn(() => Promise.reject(new Error('Client has already been connected'))),
+    end: vi.fn(() => Promise.resolve()),
+  };
+  const connect = vi.fn(() => client as never);
+  const settings = readerSettings({ slot: 'shop', publication: 'shop', connect, runtime });
+  settings.connect();
+  const onShutdown = vi.fn();
+  const watch = new ShutdownWatch(
+    { ...settings, signal: new AbortController().signal },
+    { isPaused: () => false, onShutdown },
+  );
+  watch.noteLateChange();
+  await runtime.advance(3_000);
+  expect(connect).toHaveBeenCalledTimes(2);
+  for (const call of [client.connect, client.end, onShutdown]) expect(call).not.toHaveBeenCalled();
 });

@@ -90,7 +90,7 @@ export function readerSettings(
     throw new InvalidOptionError('reloadTables', true, 'used with `checkpoint` and `snapshot`');
   return {
     ...options,
-    connectBeside: connectBeside ?? options.connect,
+    ...connectors(options.connect, connectBeside ?? options.connect),
     reloadTables,
     runtime,
     restorable: booleanOption('restorable', options.restorable ?? true) && checkpoint !== undefined,
@@ -105,5 +105,22 @@ export function readerSettings(
     requests: new Map(),
     held: { tables: new Map(), forMs: 0 },
     active: {},
+  };
+}
+
+/** A `connect` may return the same client each time. A check then fails, because it would end the connection of the stream. */
+function connectors(
+  connect: ReaderSettings['connect'],
+  connectBeside: ReaderSettings['connect'],
+): Pick<ReaderSettings, 'connect' | 'connectBeside'> {
+  let latest: unknown;
+  return {
+    connect: () => (latest = connect()),
+    connectBeside() {
+      const client = connectBeside();
+      if (client === latest)
+        throw new InvalidOptionError('connect', connect, 'a function that makes a new client');
+      return client;
+    },
   };
 }
