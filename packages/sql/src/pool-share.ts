@@ -8,8 +8,8 @@
  *
  * Transactions may name their user, such as a topic. One user leaves a place for the others, unless there are only one or two.
  *
- * A direct call, such as `atomic`, must not wait behind a backlog of handlers. While no such call has a place, one goes first. A direct
- * call takes the last connection if the other transactions have stalled.
+ * A direct call, such as `atomic`, must not wait behind a backlog of handlers. Such calls go first until they have half of the places.
+ * A direct call takes the last connection if the other transactions have stalled.
  *
  * The connections that Quorate keeps for good do not count towards the pool's size. For those of the application, see `pool-admission.ts`.
  *
@@ -192,15 +192,20 @@ class Places {
   #admitDirect(usual: number, size: number): void {
     this.#stall?.cancel();
     this.#stall = undefined;
+    // While a usual place is free, no nested call waits.
+    for (const waiter of this.#direct) {
+      if (this.#taken >= usual || (this.#takenBy.get(DIRECT) ?? 0) >= usual / 2) break;
+      this.#give(waiter, this.#outer);
+    }
     const nested = [...this.#nested].find(({ user }) => user === DIRECT);
     const [first] = nested === undefined ? this.#direct : [nested];
     const isBesideOthers = (this.#takenBy.get(DIRECT) ?? 0) > 0;
-    if (first === undefined || this.#taken >= size || (isBesideOthers && this.#taken < usual)) return;
+    if (first === undefined || this.#taken >= size || this.#taken < usual) return;
     // The other direct calls may be branches of its own transaction, which wait for it.
     const dueMs = isBesideOthers
       ? this.#anyMovedMs + STALL_MS
       : this.#movedMs + (nested === undefined ? STALL_MS : NESTED_STALL_MS);
-    const leftMs = this.#taken < usual ? 0 : dueMs - this.#runtime.monotonic();
+    const leftMs = dueMs - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
     else this.#give(first, nested === undefined ? this.#outer : this.#nested);
   }

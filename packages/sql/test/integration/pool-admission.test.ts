@@ -178,6 +178,22 @@ describe('a direct call beside a backlog of handlers', () => {
     await backlog.end();
   });
 
+  it('goes first beside a slow direct call too, until such calls have half of the places', async () => {
+    const { db } = await stage('pg');
+    const [first, backlog] = [openOnes(db, 3), openOnes(db, 9)];
+    await expect.poll(() => first.begun.length, PATIENT).toBe(3);
+    const mayEnd = deferred();
+    let begun = 0;
+    const work = () => (begun++, mayEnd.promise);
+    const calls = [1, 2, 3].map(() => db.transaction(work, aroundDirectCall({})));
+    await first.end();
+    await expect.poll(() => begun + backlog.begun.length, PATIENT).toBe(3);
+    const shares = { direct: begun, handlers: backlog.begun.length };
+    mayEnd.resolve();
+    await Promise.all([...calls, backlog.end()]);
+    expect(shares).toEqual({ direct: 2, handlers: 1 });
+  });
+
   it('gets the last connection once they have stalled, and so does the next one', async () => {
     const { db, pass } = await stage('pg');
     const backlog = openOnes(db, 9);
