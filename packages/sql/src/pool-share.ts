@@ -41,9 +41,17 @@ export function aroundUserCode<Options extends object>(options: Options, user?: 
 /** The user of direct calls. No topic has this name. */
 const DIRECT = '\0direct';
 
-/** {@link aroundUserCode} for a call that the application makes itself, and waits for. */
-export function aroundDirectCall<Options extends object>(options: Options): Options {
-  return aroundUserCode(options, DIRECT);
+/** The value under {@link RUNS_USER_CODE}. */
+interface Terms {
+  readonly user?: string | undefined;
+  /** For a direct call: the other transactions count as stalled after this long. */
+  readonly stallMs?: number;
+}
+
+/** {@link aroundUserCode} for a call that the application makes itself, and waits for. Most of `timeoutMs` is left for its work. */
+export function aroundDirectCall<Options extends object>(options: Options, timeoutMs = Infinity): Options {
+  const terms: Terms = { user: DIRECT, stallMs: Math.min(STALL_MS, timeoutMs / 5) };
+  return { ...options, [RUNS_USER_CODE]: terms };
 }
 
 /** Whether the options come from {@link aroundUserCode}. */
@@ -80,6 +88,7 @@ interface Waiter {
   /** Other calls only wait until the pool has a connection that is no place. */
   readonly needsPlace: boolean;
   readonly user: string | undefined;
+  readonly stallMs: number;
   hasPlace: boolean;
 }
 
@@ -137,9 +146,14 @@ class Places {
   }
 
   /** Waits for its turn, and returns the function that ends it. */
-  async enter(needsPlace: boolean, signal: AbortSignal | undefined, user?: string): Promise<() => void> {
+  async enter(
+    needsPlace: boolean,
+    signal: AbortSignal | undefined,
+    user?: string,
+    stallMs = STALL_MS,
+  ): Promise<() => void> {
     const within = openEnclosing().filter(({ places }) => places === this);
-    const waiter: Waiter = { admitted: deferred(), within, needsPlace, user, hasPlace: false };
+    const waiter: Waiter = { admitted: deferred(), within, needsPlace, user, stallMs, hasPlace: false };
     const queue = within.length > 0 ? this.#nested : this.#outer;
     const leave = (): void => {
       queue.delete(waiter);
@@ -203,8 +217,8 @@ class Places {
     if (first === undefined || this.#taken >= size || this.#taken < usual) return;
     // The other direct calls may be branches of its own transaction, which wait for it.
     const dueMs = isBesideOthers
-      ? this.#anyMovedMs + STALL_MS
-      : this.#movedMs + (nested === undefined ? STALL_MS : NESTED_STALL_MS);
+      ? this.#anyMovedMs + first.stallMs
+      : this.#movedMs + (nested === undefined ? first.stallMs : NESTED_STALL_MS);
     const leftMs = dueMs - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
     else this.#give(first, nested === undefined ? this.#outer : this.#nested);
@@ -323,11 +337,10 @@ export class PoolShare {
   around<Tx, T>(work: (tx: Tx) => Promise<T>, options: object = {}): [SessionSource, (tx: Tx) => Promise<T>] {
     const [source, places, admission] = [this.#source, this.#places, this.#state?.admission];
     if (places === undefined || admission === undefined) return [source, work];
-    const user = (options as { readonly [RUNS_USER_CODE]?: { readonly user?: string } })[RUNS_USER_CODE]
-      ?.user;
+    const { user, stallMs } = (options as { readonly [RUNS_USER_CODE]?: Terms })[RUNS_USER_CODE] ?? {};
     let latest: Enclosing | undefined;
     const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
-      const leave = await places.enter(true, signal, user);
+      const leave = await places.enter(true, signal, user, stallMs);
       try {
         const isProbe = MEASURES_WAIT in options;
         const isNested = openEnclosing().some((outer) => outer.places === places);

@@ -106,9 +106,9 @@ export class SessionQueue {
   constructor(readonly db: SqlDatabase) {}
 
   /** Takes a connection for a branch. If `signal` aborts, the statement in flight is cancelled and the connection ends. */
-  hold(signal: AbortSignal): Promise<HeldSession> {
+  hold(signal: AbortSignal, timeoutMs?: number): Promise<HeldSession> {
     const around = enclosingWork();
-    if (around.length === 0) return this.#take(signal, 'branch');
+    if (around.length === 0) return this.#take(signal, 'branch', timeoutMs);
     return this.#take(
       signal,
       around.some((place) => this.#places.has(place)) ? 'inner branch' : 'nested branch',
@@ -125,12 +125,16 @@ export class SessionQueue {
     }
   }
 
-  async #take(signal: AbortSignal | undefined, kind: Waiter['kind']): Promise<HeldSession> {
+  async #take(
+    signal: AbortSignal | undefined,
+    kind: Waiter['kind'],
+    timeoutMs?: number,
+  ): Promise<HeldSession> {
     signal?.throwIfAborted();
     const waiter: Waiter = {
       kind,
       session: deferred(),
-      ask: AsyncResource.bind(() => this.#request(waiter)),
+      ask: AsyncResource.bind(() => this.#request(waiter, timeoutMs)),
     };
     this.#waiting.splice(this.#positionOf(kind), 0, waiter);
     waiter.ask();
@@ -148,7 +152,7 @@ export class SessionQueue {
     return this.#waiting.findLastIndex((one) => one.kind === 'recovery' || one.kind === kind) + 1;
   }
 
-  #request(waiter: Waiter): void {
+  #request(waiter: Waiter, timeoutMs: number | undefined): void {
     const request = new AbortController();
     waiter.request = request;
     const given = deferred();
@@ -166,7 +170,7 @@ export class SessionQueue {
     };
     const options = { signal: request.signal };
     const over: Promise<void> = this.db
-      .session(hand, waiter.kind === 'branch' ? aroundDirectCall(options) : options)
+      .session(hand, waiter.kind === 'branch' ? aroundDirectCall(options, timeoutMs) : options)
       .catch((error: unknown) => {
         // The holder of a session learns of a failure from its next statement.
         const owner = ownerOf();

@@ -47,7 +47,7 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
   ) {}
 
   async begin(id: string, { isolation, signal, timeoutMs }: BranchOptions): Promise<Branch<SqlTransaction>> {
-    const session = await this.branches.hold(signal);
+    const session = await this.branches.hold(signal, timeoutMs);
     try {
       this.#serverIdleMs ??= await this.#check(session);
       const statements = [...beginStatements('postgres', isolation === undefined ? {} : { isolation })];

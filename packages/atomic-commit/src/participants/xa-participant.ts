@@ -61,7 +61,7 @@ export class XaParticipant implements Participant<SqlTransaction> {
 
   async begin(id: string, options: BranchOptions): Promise<Branch<SqlTransaction>> {
     const { isolation, signal, timeoutMs } = options;
-    const session = await this.branches.hold(signal);
+    const session = await this.branches.hold(signal, timeoutMs);
     try {
       const denied = this.#isChecked ? undefined : await this.#check(session);
       if (timeoutMs !== undefined) {

@@ -204,6 +204,16 @@ describe('a direct call beside a backlog of handlers', () => {
     await backlog.end();
   });
 
+  it('gets the last connection after a fifth of a short time limit', async () => {
+    const { db, pass } = await stage('pg');
+    const backlog = openOnes(db, 9);
+    await expect.poll(() => backlog.begun.length, PATIENT).toBe(3);
+    const called = db.transaction(() => Promise.resolve('done'), aroundDirectCall({}, 1_000));
+    await pass(200);
+    expect([await called, backlog.begun.length]).toEqual(['done', 3]);
+    await backlog.end();
+  });
+
   it('gets the last connection soon if a handler makes it', async () => {
     const { db, pass } = await stage('pg');
     const [slow, caller] = [openOnes(db, 2), openOnes(db, 1, () => call(db))];
