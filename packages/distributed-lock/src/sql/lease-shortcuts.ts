@@ -42,6 +42,8 @@ type TakeRow = Found & { readonly taken: string | null };
 /** Makes a single claim from the parameters of `quorate_lock_take`. Resolves with undefined if its function is unavailable. */
 type TakeAlone = (values: readonly string[]) => Promise<TakeRow[] | undefined>;
 
+const TAKE_ONE = 'quorate_lock_take_one(text, bigint, text, bigint, text)';
+
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
 /** Whether nobody waits for the answer any more. */
@@ -98,10 +100,10 @@ async function takeAll(
   const rows = await timeline.read<TakeRow>(
     'claim',
     // Without the least fences, the function grants nothing.
-    `select fence, state, floor, now_ms, taken, present, recorded
+    `select fence, state, floor, now_ms, taken, present, recorded, {mayCall} as may_call
       from timeline, quorate_lock_take($1, case when present <> recorded then null else $2::text end, $3, $4, $5) order by n`,
     values,
-    claims.length === 1 ? () => takeAlone(values) : undefined,
+    claims.length === 1 ? { signature: TAKE_ONE, call: () => takeAlone(values) } : undefined,
   );
   return claims.map((_, at) => {
     const read = readOf(rows[at]);

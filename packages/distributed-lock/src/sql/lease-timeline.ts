@@ -32,6 +32,8 @@ const recording = (
 ): string => `${COMPARING}, sighting as (insert into quorate_lock (key, fence, state)
   select '', present, '' from timeline where case when recorded is null and present is not null then ${condition} end
   on conflict do nothing)`;
+const mayCallSql = (signature: string): string =>
+  `case when has_function_privilege(to_regprocedure('${signature}'), 'execute') then 'yes' end`;
 const UNKNOWN = 'with timeline as (select null::bigint as present, null::bigint as recorded)';
 
 /** A missing right, a missing function, and the ways in which a hosted server declines one. */
@@ -44,6 +46,13 @@ const READS_WITHOUT = 10_000;
 export interface TimelineColumns {
   readonly present?: unknown;
   readonly recorded?: unknown;
+}
+
+/** A function that does the same as a `select` at less cost, but records nothing. */
+export interface Cheaper<Row> {
+  readonly signature: string;
+  /** Resolves with undefined if the function is unavailable after all. */
+  readonly call: () => Promise<readonly Row[] | undefined>;
 }
 
 /** Fills in `{onTimeline}`, so that a write has no effect if a failover came after its read. */
@@ -62,6 +71,7 @@ export class TimelineReader {
   readonly #db: SqlConnection;
   #isRecorded = false;
   #mayRecord = MAY_RECORD;
+  #mayCall = false;
   #readsWithout = 0;
   #lifting: Promise<unknown> | undefined;
 
@@ -73,17 +83,25 @@ export class TimelineReader {
    * Runs a `select` that returns the columns of the relation `timeline`, and has no effect if they differ. It then runs again after
    * the lift. Only a claim records the first timeline, so that other reads need no privilege to write.
    *
-   * `instead` does the same as the `select` at less cost, but records nothing. It resolves with undefined if it is unavailable.
+   * A call of a missing or forbidden function would abort an open transaction. So `cheaper` is called only after the `select` has
+   * found that it may be, in a column `{mayCall} as may_call`.
    */
   async read<Row extends TimelineColumns>(
     purpose: 'claim' | 'read',
     select: string,
     values: readonly unknown[],
-    instead?: () => Promise<readonly Row[] | undefined>,
+    cheaper?: Cheaper<Row>,
   ): Promise<readonly Row[]> {
-    const run = async (head: string): Promise<readonly Row[]> =>
-      (head === COMPARING ? await instead?.() : undefined) ??
-      (await this.#db.query<Row>(`${head} ${select}`, values)).rows;
+    const asks = cheaper !== undefined && !this.#mayCall && this.#mayRecord === MAY_RECORD;
+    const run = async (head: string): Promise<readonly Row[]> => {
+      const answer = head === COMPARING && this.#mayCall ? await cheaper?.call() : undefined;
+      if (answer !== undefined) return answer;
+      const mayCall = asks && head !== UNKNOWN ? mayCallSql(cheaper.signature) : 'null';
+      const text = `${head} ${select.replace('{mayCall}', mayCall)}`;
+      const { rows } = await this.#db.query<Row & { readonly may_call?: unknown }>(text, values);
+      this.#mayCall ||= rows[0]?.may_call === 'yes';
+      return rows;
+    };
     if (this.#readsWithout-- > 0) return run(UNKNOWN);
     const head = purpose === 'claim' && !this.#isRecorded ? recording(this.#mayRecord) : COMPARING;
     try {
@@ -99,11 +117,11 @@ export class TimelineReader {
       if (!DECLINED.has(sqlStateOf(error))) throw error;
       // A server that declines one of these functions still needs the timeline. The message names the function in every language.
       if (
-        head.includes(MAY_RECORD) &&
+        (asks || head.includes(MAY_RECORD)) &&
         /advisory|ts_stat|has_function_privilege|to_regprocedure/.test(String(error))
       ) {
         this.#mayRecord = 'true';
-        return this.read(purpose, select, values, instead);
+        return this.read(purpose, select, values, cheaper);
       }
       // If this fails too, the timeline was not the reason.
       const rows = await run(UNKNOWN);

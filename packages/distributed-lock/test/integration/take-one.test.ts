@@ -29,7 +29,7 @@ async function taker(hasFunction: boolean) {
   const db: SqlConnection = {
     dialect: 'postgres',
     query(text, values) {
-      if (text.includes('quorate_lock_take_one') && !hasFunction)
+      if (text.includes('quorate_lock_take_one($1') && !hasFunction)
         return Promise.reject(Object.assign(new Error(), { code: '42883' }));
       sent.push(text);
       return connection.query(text, values as unknown[]) as never;
@@ -43,7 +43,7 @@ async function taker(hasFunction: boolean) {
     await connection.query('begin');
     sent.length = 0;
     const answer = await take({ request: requestOf('k'), leastFence, call });
-    expect(sent[0]?.includes('quorate_lock_take_one')).toBe(hasFunction);
+    expect(sent[0]?.includes('quorate_lock_take_one($1')).toBe(hasFunction);
     const table = await connection.query('select key, fence, state from quorate_lock order by key');
     await connection.query('rollback');
     const text = JSON.stringify({ answer, rows: table.rows, statements: sent.length });
@@ -91,6 +91,32 @@ it('grants locks with one statement each before its migration has run', async ()
   const watch = { changed: () => undefined, lost: () => undefined };
   for (const key of ['a', 'b', 'c', 'd', 'e'])
     expect(await backend.claim(requestOf(key), call, watch)).toMatchObject({ state: 'granted', fence: 1 });
-  // One attempt finds out that the function is missing.
-  expect(sent).toHaveLength(6);
+  expect(sent).toHaveLength(5);
 });
+
+it.each(['missing', 'forbidden', 'allowed'])(
+  'keeps an open transaction alive if the function is %s',
+  async (kind) => {
+    const migrations = lockSchema.migrations.filter(({ id }) => id < 4 || kind !== 'missing');
+    await migrate(inSchema(client.db, kind), { ...lockSchema, migrations });
+    const connection = await client.pool.connect();
+    onTestFinished(() => connection.release(true));
+    const role = `${new URL(server.url).pathname.slice(1)}_${kind}`;
+    await connection.query(
+      `begin; create role "${role}"; grant usage on schema ${kind} to "${role}"; grant all on all tables in schema ${kind} to "${role}"`,
+    );
+    if (kind === 'forbidden')
+      await connection.query(
+        'revoke execute on function forbidden.quorate_lock_take_one_qualified from public',
+      );
+    await connection.query(`set local role "${role}"`);
+    const db = pgDatabase(connection);
+    const [query, sent] = [db.query.bind(db), [] as string[]];
+    db.query = (text, ...rest) => (sent.push(text), query(text, ...rest));
+    const backend = leaseRowBackend(inSchema(db, kind), { timeoutMs: 120_000 });
+    const watch = { changed: () => undefined, lost: () => undefined };
+    for (const key of ['a', 'b', 'c'])
+      expect(await backend.claim(requestOf(key), call, watch)).toMatchObject({ state: 'granted', fence: 1 });
+    expect(sent.at(-1)?.includes('take_one_qualified($1')).toBe(kind === 'allowed');
+  },
+);
