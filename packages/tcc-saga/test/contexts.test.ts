@@ -20,6 +20,23 @@ const FORMS: Record<string, (context: Context) => Context> = {
   'inherited from': (context) => Object.create(Object.create(context) as object) as Context,
   'copied with its descriptors': (context) =>
     Object.defineProperties({}, Object.getOwnPropertyDescriptors(context)) as Context,
+  'copied with the descriptors of its enumerable members': (context) => {
+    const members = Object.entries(Object.getOwnPropertyDescriptors(context));
+    const enumerable = Object.fromEntries(members.filter(([, member]) => member.enumerable));
+    return Object.defineProperties({}, enumerable) as Context;
+  },
+  'in a proxy that makes its methods asynchronous': (context) =>
+    new Proxy(context, {
+      get(target, key, receiver) {
+        const value: unknown = Reflect.get(target, key, receiver);
+        return typeof value === 'function' ? () => Promise.resolve() : value;
+      },
+    }),
+  'in a proxy that hides unknown members': (context) =>
+    new Proxy(context, {
+      get: (target, key: string, receiver) =>
+        SHARED.includes(key) ? (Reflect.get(target, key, receiver) as unknown) : undefined,
+    }),
   'in an empty proxy': (context) => new Proxy(context, {}),
   'behind a proxy of another object': (context) =>
     new Proxy({} as Context, { get: (_, key, receiver) => Reflect.get(context, key, receiver) as unknown }),

@@ -3,30 +3,38 @@
  * the whole run of each task alive until the next full collection.
  */
 
-/**
- * The hidden member that computes a context's lazy members. A getter finds it through its receiver, which may inherit from the context
- * or be a proxy of it. So it is no private field, and no symbol, which a proxy that prints its keys could not handle.
- */
+/** The hidden member that computes a context's lazy members. It is no symbol, which a proxy that prints its keys could not handle. */
 const READ = 'quorateLazyMember';
 
 type Read<Name> = (name: Name) => unknown;
 
-/** Makes a function that gives an object an enumerable getter for each of these names. The getters call `read`. */
+/** Makes a function that returns an object with an enumerable getter for each of these names. The getters call `read`. */
 export function lazyMembers<const Name extends string>(
   ...names: readonly Name[]
 ): <Target extends object>(target: Target, read: Read<Name>) => Target {
-  const getters = names.map((name) => ({
-    name,
-    descriptor: {
+  const getters = new Map<PropertyKey, PropertyDescriptor & { get: () => unknown }>();
+  for (const name of names)
+    getters.set(name, {
       get(this: { readonly [READ]: Read<Name> }): unknown {
         return this[READ](name);
       },
       enumerable: true,
       configurable: true,
+    });
+  // A shared getter needs its own context as the receiver, but programs call it through their proxies, or copy it to other objects.
+  const binding: ProxyHandler<object> = {
+    get: (target, key, receiver): unknown => Reflect.get(target, key, getters.has(key) ? target : receiver),
+    getOwnPropertyDescriptor(target, key) {
+      const own = Reflect.getOwnPropertyDescriptor(target, key);
+      const shared = getters.get(key)?.get;
+      // A proxy must report the getters of a frozen object as they are.
+      const isShared = shared !== undefined && own?.get === shared && own.configurable === true;
+      return isShared ? { ...own, get: shared.bind(target) } : own;
     },
-  }));
-  return (target, read) => {
-    for (const { name, descriptor } of getters) Object.defineProperty(target, name, descriptor);
-    return Object.defineProperty(target, READ, { value: read, configurable: true });
+  };
+  return <Target extends object>(target: Target, read: Read<Name>) => {
+    for (const [name, descriptor] of getters) Object.defineProperty(target, name, descriptor);
+    Object.defineProperty(target, READ, { value: read, configurable: true });
+    return new Proxy<Target>(target, binding);
   };
 }
