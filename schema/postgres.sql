@@ -1359,6 +1359,7 @@ CREATE OR REPLACE FUNCTION quorate_lock_take_one(hex text, least_fence bigint, h
  SET plan_cache_mode TO 'force_generic_plan'
  SET jit TO 'off'
 AS $function$
+#variable_conflict use_variable
 declare
   present bigint := ('x' || left(pg_walfile_name(case when not pg_is_in_recovery() then '0/1'::pg_lsn end), 8))::bit(32)::bigint;
   at_ms double precision := date_part('epoch', clock_timestamp()) * 1000;
@@ -1461,6 +1462,7 @@ CREATE OR REPLACE FUNCTION saga_instance_refill(worker text, names text[], versi
  SET plan_cache_mode TO 'force_generic_plan'
  SET jit TO 'off'
 AS $function$
+#variable_conflict use_variable
 declare
   server text := extract(epoch from pg_postmaster_start_time())::text;
   stored bigint[];

@@ -333,6 +333,7 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 set jit = off
 as $$
+#variable_conflict use_variable
 declare
   present bigint := ('x' || left(pg_walfile_name(case when not pg_is_in_recovery() then '0/1'::pg_lsn end), 8))::bit(32)::bigint;
   at_ms double precision := date_part('epoch', clock_timestamp()) * 1000;

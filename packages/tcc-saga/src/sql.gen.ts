@@ -692,6 +692,7 @@ set enable_sort = off
 set plan_cache_mode = force_generic_plan
 set jit = off
 as $$
+#variable_conflict use_variable
 declare
   server text := extract(epoch from pg_postmaster_start_time())::text;
   stored bigint[];

@@ -189,7 +189,7 @@ export class Network {
       const statement: Statement = { socket, done, isDone: false, answer: () => resolve(result) };
       this.#atServer.push(statement);
       this.statements++;
-      if (/saga_instance_(?:refill|store[^]*saga_instance_claim)/.test(text)) this.refills++;
+      if (/saga_instance_(?:refill\(\$1|store[^]*saga_instance_claim)/.test(text)) this.refills++;
     });
   }
 

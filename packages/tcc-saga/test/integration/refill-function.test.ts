@@ -146,7 +146,7 @@ async function outcomeOf(way: 'function' | 'two functions' | 'statements', given
       const claims = claimsOn(client, way === 'function' ? undefined : /saga_instance_refill/, sent);
       const limit = ends.length - given.spare;
       answer = await claims.endAndClaim(ends, { owner: 'me', definitions, limit, leaseMs: 4e6 });
-      expect(sent.map((text) => text.includes('saga_instance_refill'))).toEqual([way === 'function']);
+      expect(sent.at(-1)?.includes('saga_instance_refill($1')).toBe(way === 'function');
     }
     return {
       stored: answer.stored.map(({ id }) => id).toSorted(),
@@ -227,7 +227,7 @@ describe('a backlog is worked off', () => {
     vi.spyOn(db, 'query').mockImplementation((text, ...rest) => {
       const answer = query(text, ...rest);
       const count = (at: number) => () => void (calls[at] = (calls[at] ?? 0) + 1);
-      if (text.includes('saga_instance_refill')) answer.then(count(0), count(1));
+      if (text.includes('saga_instance_refill_qualified($1')) answer.then(count(0), count(1));
       return answer;
     });
     const job = defineTask('job', (input: number) => ran.push(input), { localConcurrency: 1 });
@@ -257,7 +257,16 @@ describe('a backlog is worked off', () => {
   it('before its migration has run', async () => {
     const migrations = tccSagaSchema.migrations.filter(({ id }) => id < 17);
     await migrate(inSchema(database.db, 'early'), { ...tccSagaSchema, migrations });
-    expect(await workOff(connect(), 'early')).toEqual([0, 1]);
+    expect(await workOff(connect(), 'early')).toEqual([0, 0]);
+  });
+
+  it('before its migration has run, on a client whose transaction is open', async () => {
+    const migrations = tccSagaSchema.migrations.filter(({ id }) => id < 17);
+    await migrate(inSchema(database.db, 'rolled_back'), { ...tccSagaSchema, migrations });
+    const client = await database.pool.connect();
+    onTestFinished(() => client.release(true));
+    await client.query('begin');
+    expect(await workOff(pgDatabase(client), 'rolled_back')).toEqual([0, 0]);
   });
 
   it('by a role that may not call it', async () => {
@@ -271,6 +280,6 @@ describe('a backlog is worked off', () => {
     onTestFinished(async () => {
       await database.db.query(`drop owned by ${role}; drop role ${role}`);
     });
-    expect(await workOff(connect(role), 'guarded')).toEqual([0, 1]);
+    expect(await workOff(connect(role), 'guarded')).toEqual([0, 0]);
   });
 });

@@ -39,7 +39,7 @@ async function backlog({ task = { localConcurrency: 1 }, total, during, atEnd = 
   const idOf = (input: number) => `${name}/${String(input)}`;
   vi.spyOn(db, 'query').mockImplementation(async (text, values) => {
     const send = () => database.db.query(text, values);
-    if (!text.includes('saga_instance_refill')) return send();
+    if (!text.includes('saga_instance_refill($1')) return send();
     const result = await (values?.flat().includes(idOf(2)) === true ? atEnd(send) : send());
     for (const { input } of refilledOf(result.rows as { line: string }[]).rows) refilled.push(Number(input));
     return result;

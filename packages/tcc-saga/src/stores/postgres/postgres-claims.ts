@@ -14,7 +14,14 @@ import {
   type Numeric,
 } from './claim-statement.js';
 import { withPrunedMs, withQueues } from '../sql/housekeeping.js';
-import { arePlainEnds, plainEndValues, REFILL, type Refilled, refilledOf } from './refill-statement.js';
+import {
+  arePlainEnds,
+  MAY_REFILL,
+  plainEndValues,
+  REFILL,
+  type Refilled,
+  refilledOf,
+} from './refill-statement.js';
 import { type LaneColumns, ScanStarts } from './scan-starts.js';
 import {
   type CheckedRow,
@@ -58,7 +65,9 @@ const REFILLS_PER_MOVE = 64;
 export class PostgresClaims {
   readonly starts: ScanStarts;
   readonly #ifMigrated = optionalRoutine();
-  readonly #ifRefillIsMigrated = optionalRoutine();
+  readonly #ifRefillIsMigrated = optionalRoutine(
+    async () => (await this.#db.query(MAY_REFILL, [], { urgent: true })).rows.length > 0,
+  );
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;
   readonly #starvation: Starvation;

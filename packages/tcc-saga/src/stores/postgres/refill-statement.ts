@@ -14,6 +14,11 @@ export interface Refilled {
 export const REFILL =
   'select saga_instance_refill($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) as line';
 
+/** Returns a row if the function exists, and the role may call it. */
+export const MAY_REFILL = `select 1 as found where has_function_privilege(to_regprocedure(
+  'saga_instance_refill(text, text[], integer[], integer, float8, bigint, smallint[], float8[], text[], bigint[], text, text, text)'
+), 'execute')`;
+
 /** The known state is sent whole. `END_AND_CLAIM` sends only its digest, which is cheaper for a long one. */
 const MAX_KNOWN_STATE = 1_000;
 
