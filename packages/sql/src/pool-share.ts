@@ -194,23 +194,24 @@ class Places {
       if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
       this.#give(waiter, this.#nested);
     }
-    this.#admitDirect(usual, size);
-    for (const waiter of this.#outer) {
-      if (this.#taken >= usual) break;
-      if (usual < LEAST_SIZE || waiter.user === DIRECT || (this.#takenBy.get(waiter.user) ?? 0) < usual - 1)
-        this.#give(waiter, this.#outer);
-    }
-    this.#watchJam(this.#taken >= size && this.#allWait());
-  }
-
-  #admitDirect(usual: number, size: number): void {
-    this.#stall?.cancel();
-    this.#stall = undefined;
     // While a usual place is free, no nested call waits.
     for (const waiter of this.#direct) {
       if (this.#taken >= usual || (this.#takenBy.get(DIRECT) ?? 0) >= usual / 2) break;
       this.#give(waiter, this.#outer);
     }
+    for (const waiter of this.#outer) {
+      if (this.#taken >= usual) break;
+      if (usual < LEAST_SIZE || waiter.user === DIRECT || (this.#takenBy.get(waiter.user) ?? 0) < usual - 1)
+        this.#give(waiter, this.#outer);
+    }
+    this.#lendLast(usual, size);
+    this.#watchJam(this.#taken >= size && this.#allWait());
+  }
+
+  /** Gives the last connection to a direct call, now or once the others have stalled. The usual places must be given out first. */
+  #lendLast(usual: number, size: number): void {
+    this.#stall?.cancel();
+    this.#stall = undefined;
     const nested = [...this.#nested].find(({ user }) => user === DIRECT);
     const [first] = nested === undefined ? this.#direct : [nested];
     const isBesideOthers = (this.#takenBy.get(DIRECT) ?? 0) > 0;

@@ -204,6 +204,22 @@ describe('a direct call beside a backlog of handlers', () => {
     await backlog.end();
   });
 
+  it('gets the last connection if the place before it went to another direct call', async () => {
+    const { db, pass } = await stage('pg');
+    const [mayEnd, firstMayEnd] = [deferred(), deferred()];
+    let begun = 0;
+    const calls = [firstMayEnd, mayEnd, mayEnd, mayEnd, mayEnd].map(({ promise }) =>
+      db.transaction(() => (begun++, promise), aroundDirectCall({})),
+    );
+    await expect.poll(() => begun, PATIENT).toBe(3);
+    firstMayEnd.resolve();
+    await expect.poll(() => begun, PATIENT).toBe(4);
+    await pass(2_000);
+    await expect.poll(() => begun, PATIENT).toBe(5);
+    mayEnd.resolve();
+    await Promise.all(calls);
+  });
+
   it('gets the last connection after a fifth of a short time limit', async () => {
     const { db, pass } = await stage('pg');
     const backlog = openOnes(db, 9);
