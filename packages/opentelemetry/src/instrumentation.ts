@@ -62,7 +62,7 @@ export interface QuorateInstrumentationConfig {
 
 const NAME = '@quorate/opentelemetry';
 /** Written by `npm run release:version`. */
-const VERSION = '1.2.3';
+const VERSION = '1.3.0';
 
 /**
  * Traces and metrics of every Quorate package in this process. It has the interface of OpenTelemetry's instrumentations, so it
