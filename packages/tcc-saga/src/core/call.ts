@@ -79,6 +79,11 @@ export interface Conflict {
 /** A call, compared with the first one of its key. */
 export type Match = 'same call' | 'other caller' | 'new incarnation' | 'nothing to undo' | Conflict;
 
+/** Whether the stored error of a step or a try is a conflict. */
+export function isConflictText(error: string | undefined): boolean {
+  return error?.startsWith('CALL_CONFLICT:') === true;
+}
+
 /** The same call by the rule, although it may have been meant as another. */
 export interface Doubt {
   readonly doubt: string;

@@ -20,6 +20,7 @@
  * - `cancelling` cancels every branch, because any try may have run: an invocation that failed, timed out, or was
  *   refused after an earlier attempt of unknown outcome, may still have had its effect.
  */
+import { isConflictText } from './call.js';
 
 /** The status of an instance. */
 export type TccStatus = 'trying' | 'confirming' | 'cancelling' | 'confirmed' | 'cancelled';
@@ -42,6 +43,8 @@ export interface BranchRecord {
   readonly types?: unknown;
   /** Why the try refused, or why its last attempt failed. */
   readonly tryError?: string;
+  /** Whether an earlier attempt at the try ended in `CALL_CONFLICT`. Its cancel must then undo only the call that came first. */
+  readonly hadConflict?: true;
   /** Why the last attempt at the confirm or cancel failed. */
   readonly secondError?: string;
 }
@@ -189,14 +192,15 @@ function returned(machine: TccMachine, event: Extract<TccEvent, { type: 'returne
 
 function after(known: BranchRecord, result: InvocationResult, trying: boolean): BranchRecord {
   if (result.outcome === 'succeeded') {
-    const { try: tried, second, output, types, tryError } = known;
-    if (!trying) return branchRecord({ try: tried, second: 'done', output, types, tryError });
+    const { try: tried, second, output, types, tryError, hadConflict } = known;
+    if (!trying) return branchRecord({ try: tried, second: 'done', output, types, tryError, hadConflict });
     return branchRecord({ try: 'succeeded', second, output: result.output, types: result.types });
   }
   // Only a try may refuse: a confirm or a cancel has to succeed in the end, so there a refusal is a failure.
   if (!trying) return { ...known, secondError: result.error };
   const tried = result.outcome === 'refused' ? 'refused' : known.try;
-  return { ...known, try: tried, tryError: result.error };
+  const conflict = isConflictText(known.tryError) && { hadConflict: true as const };
+  return { ...known, ...conflict, try: tried, tryError: result.error };
 }
 
 /** A record without the fields that are undefined. */

@@ -1,13 +1,12 @@
 /** The field `caller` of the contexts of steps and branches. */
 import { identifierOption, type Runtime } from '@quorate/runtime';
-import type { Caller } from '../core/call.js';
+import { type Caller, isConflictText } from '../core/call.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import type { BranchRecord, TccOp } from '../core/tcc.js';
 import { CallConflictError } from '../errors.js';
 import type { ClaimedInstance, InstanceRecord } from '../stores/store.js';
 import { localCaller } from './attempt-calls.js';
 import { digestOfJson } from './digest.js';
-import { isConflictText } from './error-kinds.js';
 
 /** The stored facts of an instance from which its calls follow. */
 export type CallingInstance = Pick<ClaimedInstance, 'id' | 'definition' | 'input' | 'record' | 'createdMs'>;
@@ -73,7 +72,8 @@ export function callerOfBranch(
 ): Caller {
   if (op !== 'cancel') return callerOf(instance);
   if (known?.try === 'succeeded') return callerOf(instance, { undoes: 'step' });
-  return callerOf(instance, isConflictText(known?.tryError) ? { hadConflict: true } : {});
+  const hadConflict = known?.hadConflict === true || isConflictText(known?.tryError);
+  return callerOf(instance, hadConflict ? { hadConflict } : {});
 }
 
 /** The field of a new instance's record that says who began it. */

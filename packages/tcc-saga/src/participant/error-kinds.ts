@@ -148,11 +148,6 @@ export function conflictIn(error: unknown): CallConflictError | undefined {
   return causesOf(error).find((cause) => cause instanceof CallConflictError);
 }
 
-/** Whether the stored error of a step or a try is a conflict. */
-export function isConflictText(error: string | undefined): boolean {
-  return error?.startsWith('CALL_CONFLICT:') === true;
-}
-
 /** An error, its causes, and the members of each `AggregateError` among them. */
 export function causesOf(error: unknown): unknown[] {
   const found = [error];

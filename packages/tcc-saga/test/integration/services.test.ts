@@ -11,6 +11,7 @@ import {
   barrier,
   barrierSchema,
   branchOf,
+  BranchRefused,
   type BranchRequest,
   choreography,
   type Coordinator,
@@ -399,6 +400,25 @@ it('lets a TCC cancel none of the lines that a conflict kept from being tried', 
   );
   await reaches(coordinator, { branches: { stock: { tryError: CONFLICT.error } } });
   await coordinator.cancel('1001');
+  await reaches(coordinator, { branches: { stock: { secondError: CONFLICT.error } } });
+  expect(effects).toEqual(['try lamp']);
+});
+
+it.each([
+  ['fails', new Error('the stock is down')],
+  ['is refused', new BranchRefused('the stock is closed')],
+])('lets a TCC remember a conflict when a later try %s', async (_, error) => {
+  const stock = await remote();
+  const coordinator = await begun(
+    KINDS.tcc(async (call) => {
+      if (call.op === 'try' && call.attempt !== 1) throw error;
+      for (const input of call.op === 'try' ? ['lamp', 'desk'] : ['desk', 'lamp'])
+        await stock({ ...call, input });
+    }),
+    '',
+  );
+  await reaches(coordinator, { branches: { stock: { tryError: expect.stringContaining('the stock is') } } });
+  if (!(error instanceof BranchRefused)) await coordinator.cancel('1001');
   await reaches(coordinator, { branches: { stock: { secondError: CONFLICT.error } } });
   expect(effects).toEqual(['try lamp']);
 });

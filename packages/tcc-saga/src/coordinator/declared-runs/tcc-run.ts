@@ -1,5 +1,6 @@
 import { describeError, NonRetryableError } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
+import { isConflictText } from '../../core/call.js';
 import {
   advance,
   handOverTcc,
@@ -20,7 +21,7 @@ import type { CoordinatorErrorEvent } from '../../events.js';
 import { readMail } from '../../stores/mail.js';
 import { byBranch, outcomeOf, outputsOf } from '../../definition/outcome.js';
 import { callerOfBranch } from '../../participant/caller.js';
-import { conflictIn, isConflictText, isRefusal } from '../../participant/error-kinds.js';
+import { conflictIn, isRefusal } from '../../participant/error-kinds.js';
 import { paired } from '../../participant/members.js';
 import { requestedPauseMs } from '../run/retry-policy.js';
 import { type FencedWriter, wasUndone } from '../run/fenced-writer.js';

@@ -10,7 +10,7 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import type { TccRecord } from '../../core/tcc.js';
 import { SagaNotFoundError, TccSagaError } from '../../errors.js';
-import { isConflictText } from '../../participant/error-kinds.js';
+import { isConflictText } from '../../core/call.js';
 import { forcedOf, keysIn, readMail, type StoredMessage } from '../../stores/mail.js';
 import { withSteps } from '../../stores/pages.js';
 import {

@@ -43,7 +43,7 @@ import { asAttempted } from '../../tasks/core/task-state.js';
 import { inputOf, type StoredOutput, storedOutput } from '../../values.js';
 import { type StuckEvent, tccSagaEvents } from '../../events.js';
 import { afterReopening } from './history.js';
-import { isConflictText } from '../../participant/error-kinds.js';
+import { isConflictText } from '../../core/call.js';
 import type { FencedWriter, Saved } from './fenced-writer.js';
 import type { Run } from './run.js';
 import type { RunDriver, RunHost } from '../host/run-host.js';
