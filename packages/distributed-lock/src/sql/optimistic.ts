@@ -33,7 +33,7 @@ import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 import { inBothSpellings, linkSpellings } from './renamed-columns.js';
 import { assignmentsOf, columnsToWrite, snapshotOf } from './row-change.js';
-import { isCompound, isInList, isValueOf } from './row-filter.js';
+import { isCompound, isInList, singleValueOf } from './row-filter.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';
 import { RowWriters, type Writer } from './row-writers.js';
 
@@ -139,7 +139,7 @@ export async function updateWithVersion<Row extends object = SqlRow>(
   const pessimisticAfter =
     after === Number.POSITIVE_INFINITY ? after : integerOption('pessimisticAfter', after);
   const idleTimeoutMs = integerOption('idleTimeoutMs', options.idleTimeoutMs ?? 60_000, { min: 1 });
-  const target = targetOf(db, table, id, options);
+  let target = targetOf(db, table, id, options);
   const pauses = backoff(runtime, backoffOptions(options.backoff, { minMs: 1, maxMs: 100 }));
   const { heat, writers } = memoryOf(db);
   const limits = { idleTimeoutMs, ...(signal && { signal }) };
@@ -152,13 +152,17 @@ export async function updateWithVersion<Row extends object = SqlRow>(
     );
     return result;
   };
-  for (const [column, value] of Object.entries(target.where))
-    if (isCompound(value) && !(await isValueOf(db, target.from, column, value)))
+  for (const [column, value] of Object.entries(target.where)) {
+    if (!isCompound(value)) continue;
+    const single = await singleValueOf(db, target.from, column, value);
+    if (single === undefined)
       throw new InvalidOptionError(
         'id',
         value,
         `one value of the column ${column}; update one row with each call, or lock several with withRowLock`,
       );
+    target = { ...target, where: { ...target.where, [column]: single } };
+  }
   const limit = heat.limit(target.name, pessimisticAfter);
   for (let conflicts = 0; ; conflicts++) {
     signal?.throwIfAborted();

@@ -18,8 +18,13 @@ export class OneOf {
   constructor(readonly values: readonly unknown[]) {}
 }
 
-/** A `document` column takes lists or objects. */
-type ColumnKind = 'text' | 'scalar' | 'document';
+/** The condition that a JSON column of MySQL has this value. Without a cast, MySQL takes a parameter for a JSON string. */
+export class JsonValue {
+  constructor(readonly text: string) {}
+}
+
+/** A `document` column takes lists or objects, and so does the type `json` of MySQL. */
+type ColumnKind = 'text' | 'scalar' | 'document' | 'mysql-json';
 
 /** Whether a value of a filter is a list or an object that does not say how it is written. */
 export function isCompound(value: unknown): value is object {
@@ -32,7 +37,7 @@ export function isCompound(value: unknown): value is object {
 }
 
 /**
- * The condition for a compound value: a {@link OneOf}, or the value itself if the column can hold it. Costs one statement.
+ * The condition for a compound value: a {@link OneOf}, or one value if the column can hold it. Costs one statement.
  * @throws InvalidOptionError for an object that the column cannot hold
  */
 export async function conditionOf(
@@ -44,6 +49,7 @@ export async function conditionOf(
   const isPostgres = connection.dialect === 'postgres';
   const kind = await kindOf(connection, from, column);
   if (kind === 'document') return value;
+  if (kind === 'mysql-json') return asJson(value);
   const name = `where.${column}`;
   if (Array.isArray(value)) {
     if (kind === 'scalar') return oneOf(name, value);
@@ -57,22 +63,23 @@ export async function conditionOf(
   throw new InvalidOptionError(name, value, 'a value of this column, or { in: [...] } for several');
 }
 
-/** Whether a compound value is one value of the column, and no condition for several rows. Costs one or two statements. */
-export async function isValueOf(
+/** A compound value as one value of the column, or undefined if it is a condition for several rows. Costs one or two statements. */
+export async function singleValueOf(
   connection: SqlConnection,
   from: string,
   column: string,
   value: object,
-): Promise<boolean> {
+): Promise<object | undefined> {
   const kind = await kindOf(connection, from, column);
-  if (kind !== 'text') return kind === 'document';
-  if (!Array.isArray(value)) return isDocument(value);
+  if (kind === 'document') return value;
+  if (kind === 'mysql-json') return asJson(value);
+  if (kind === 'scalar') return undefined;
+  if (!Array.isArray(value)) return isDocument(value) ? value : undefined;
   // Only the rows can tell a list of ids from a list that is stored as text.
   const { dialect } = connection;
   const condition = `${quoteIdentifier(dialect, column)} = ${dialect === 'postgres' ? '$1' : '?'}`;
-  return (
-    (await connection.query(`select 1 from ${from} where ${condition} limit 1`, [value])).rows.length > 0
-  );
+  const { rows } = await connection.query(`select 1 from ${from} where ${condition} limit 1`, [value]);
+  return rows.length > 0 ? value : undefined;
 }
 
 /** Whether this is `{ in: [...] }`. */
@@ -88,6 +95,12 @@ function oneOf(name: string, values: readonly unknown[]): OneOf {
     if (value === undefined || isCompound(value))
       throw new InvalidOptionError(`${name}[${String(at)}]`, value, 'a value of this column, or null');
   return new OneOf(values);
+}
+
+/** JSON would make `{}` of a Set or a Map, and so find a row that was not meant. */
+function asJson(value: object): object {
+  const isData = Array.isArray(value) || isPlainObject(value);
+  return isData ? new JsonValue(JSON.stringify(value, bigintAsText)) : value;
 }
 
 function bigintAsText(_key: string, value: unknown): unknown {
@@ -124,7 +137,8 @@ async function kindInMysql(connection: SqlConnection, from: string, column: stri
   const described = rows.map((row) => Object.values(row).slice(0, 2).map(textOf));
   const [, type] = described.find(([name]) => name === column.toLowerCase()) ?? [];
   // The server reports an unknown column.
-  if (type === undefined || type === 'json') return 'document';
+  if (type === undefined) return 'document';
+  if (type === 'json') return 'mysql-json';
   // In MariaDB, JSON is another name for `longtext`.
   if (type.startsWith('longtext') && (await engineOf(connection)).name === 'MariaDB') return 'document';
   return /^(\w*char|\w*text|\w*blob)\b/.test(type) ? 'text' : 'scalar';

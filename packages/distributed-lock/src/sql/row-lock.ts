@@ -11,7 +11,7 @@ import {
 } from '@quorate/sql';
 import { checkEngine, copyValues, engineOf, transactionOption, workIn } from '@quorate/sql/internal';
 import { asTransactionLockError } from './lock-sql.js';
-import { conditionOf, isCompound, OneOf } from './row-filter.js';
+import { conditionOf, isCompound, JsonValue, OneOf } from './row-filter.js';
 
 /** A table: its name, or a path such as `['schema', 'table']`. Quoted, and taken literally. */
 export type TableName = string | readonly [string, ...string[]];
@@ -152,6 +152,7 @@ export function whereClause(
     if (value === undefined)
       throw new InvalidOptionError(`where.${column}`, value, 'a value, or null for none');
     if (value === null) return `${quoted} is null`;
+    if (value instanceof JsonValue) return `${quoted} = cast(${bind(value.text)} as json)`;
     if (!(value instanceof OneOf)) return `${quoted} = ${bind(value)}`;
     const places = value.values.filter((one) => one !== null).map(bind);
     const among = places.length === 0 ? '1 = 0' : `${quoted} in (${places.join(', ')})`;

@@ -118,6 +118,16 @@ describe.each([
       expect([await found({ tags: ['a', 'b'] }), await found({ note: ['x', 'y'] })]).toEqual([2, 1]);
   });
 
+  it.each([0, 2])('updateWithVersion writes the row of a JSON value (pessimisticAfter %i)', async (after) => {
+    const update = (cents) =>
+      updateWithVersion(db, 'account', { doc: { in: [1, 2] } }, () => ({ cents }), {
+        pessimisticAfter: after,
+      });
+    expect(await update(7)).toMatchObject({ state: 'updated', row: { id: 3 } });
+    expect(await locked({ cents: 7 })).toEqual([3]);
+    await update(100);
+  });
+
   it('keeps the sum through transfers in both directions, without a deadlock', async () => {
     const transfer = (from: number, to: number) =>
       db.transaction(
