@@ -43,7 +43,7 @@ export interface BranchRecord {
   readonly types?: unknown;
   /** Why the try refused, or why its last attempt failed. */
   readonly tryError?: string;
-  /** Whether an earlier attempt at the try ended in `CALL_CONFLICT`. Its cancel must then undo only the call that came first. */
+  /** Whether an earlier attempt at the try ended in `CALL_CONFLICT`. A cancel without a `seq` must then undo only the call that came first. */
   readonly hadConflict?: true;
   /** Why the last attempt at the confirm or cancel failed. */
   readonly secondError?: string;

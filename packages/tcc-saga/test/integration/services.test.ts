@@ -423,6 +423,21 @@ it.each([
   expect(effects).toEqual(['try lamp']);
 });
 
+it('lets a TCC cancel with another input once its conflict is fixed', async () => {
+  const stock = await remote();
+  const coordinator = await begun(
+    KINDS.tcc(async (call) => {
+      const isFixed = call.op !== 'try' || call.attempt !== 1;
+      for (const [seq, sku] of ['lamp', 'desk'].entries())
+        await stock({ ...call, input: call.op === 'try' ? sku : `the ${sku}`, ...(isFixed && { seq }) });
+      if (call.op === 'try') throw new BranchRefused('the order is too large');
+    }),
+    '',
+  );
+  await reaches(coordinator, { status: 'cancelled' });
+  expect(effects).toEqual(['try lamp', 'try desk', 'cancel the lamp', 'cancel the desk']);
+});
+
 it('lets a saga address the row of another one on purpose', async () => {
   const stock = await remote();
   await stock({
