@@ -8,7 +8,13 @@ import { operatorOf, variantOf, VARIANTS } from '../../packages/brokers/test/int
 import { row as brokerRow } from '../integration/silence/brokers.js';
 import type { Account } from '../silence/account.js';
 import { loginOf } from '../silence/clients.js';
-import { refuse, throughSilence, throughTakeover, type Timings } from '../silence/days.js';
+import {
+  refuse,
+  throughIdleFailover,
+  throughSilence,
+  throughTakeover,
+  type Timings,
+} from '../silence/days.js';
 import type { Row, Site } from '../silence/row.js';
 import { LEASE_MS, openWorld } from '../silence/site.js';
 import { tableOf } from '../silence/table.js';
@@ -77,6 +83,7 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
       record(name, await refuse(row, world, await accountFor(world)));
     });
     if (row.takeover === undefined) continue;
+    it(`a ${side} that is idle continues after a failover`, () => throughIdleFailover(row));
     it(`a ${side} is taken over when its machine vanishes`, async () => {
       record(name, await throughTakeover(row));
     });

@@ -64,6 +64,21 @@ export async function throughSilence(row: Row): Promise<Timings> {
   return timings;
 }
 
+/** A failover while the part has no work. No request of its own meets the silence, so a client that reconnects may report nothing. */
+export async function throughIdleFailover(row: Row): Promise<void> {
+  await using world = await openWorld(row);
+  const { given, relay, told } = await world.site(0);
+  const part = await start(row, given, relay);
+  const { expect } = expectations(part, told);
+  const { backWithinMs = BACK_WITHIN_MS } = row;
+  await expect('works at first', UNBOUNDED_MS, await part.work());
+  await sleep(systemRuntime, LEASE_MS);
+
+  relay.cut();
+  await expect('back after the cut', backWithinMs, await part.work());
+  await expect('healthy after the cut', backWithinMs, () => part.health().status === 'working');
+}
+
 /** The machine of one copy vanishes, and its connections stay open on the server. Another copy must go on. */
 export async function throughTakeover(row: Row): Promise<Timings> {
   await using world = await openWorld(row);

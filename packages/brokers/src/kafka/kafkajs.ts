@@ -1,4 +1,5 @@
 // KafkaJS, and the calls that Confluent's client shares with it.
+import { DeadlineError } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import { assignerBySubscription, type Cluster } from './assigner.js';
 import {
@@ -125,6 +126,7 @@ function kafkajsMember(kafka: KafkaFactory, request: KafkaJoin): KafkaMember {
   consumer.on('consumer.crash', (event: { payload: { error: unknown } }) => {
     request.ended(explained(event.payload.error, group));
   });
+  endWhenSilent(consumer, request);
   let hasLeft = false;
   const subscribe = (): Promise<void> => {
     // Each join begins with this call, and KafkaJS waits for none of its events.
@@ -160,6 +162,21 @@ function kafkajsMember(kafka: KafkaFactory, request: KafkaJoin): KafkaMember {
       return member.leave();
     },
   };
+}
+
+/**
+ * KafkaJS repeats a request that timed out on the same connection, so only a new member gets past a silent one. After a session
+ * without any answer the group has dropped this member, and ending it costs no further rebalance.
+ */
+function endWhenSilent(consumer: Consumer, { sessionTimeoutMs, ended }: KafkaJoin): void {
+  let hasJoined = false;
+  let answeredAtMs = 0;
+  consumer.on('consumer.group_join', () => (hasJoined = true));
+  consumer.on('consumer.network.request', (event: { timestamp: number }) => (answeredAtMs = event.timestamp));
+  consumer.on('consumer.network.request_timeout', (event: { timestamp: number }) => {
+    if (hasJoined && event.timestamp - answeredAtMs >= sessionTimeoutMs)
+      ended(new DeadlineError(sessionTimeoutMs, 'waiting for an answer of the server'));
+  });
 }
 
 /** KafkaJS fetches when it has handed over all records that it had, so each request has its position. */
