@@ -98,49 +98,6 @@ const tcc = (dialect: Dialect): Store => ({
   },
 });
 
-async function openContestedTcc(site: Site, dialect: Dialect) {
-  const { kit, db } = await participants(site, dialect, []);
-  const cancels: unknown[] = [];
-  const definition = kit.defineTcc({
-    name: 'order',
-    deadlineMs: HOUR_MS,
-    branches: {
-      stock: {
-        try(call) {
-          throw call.attempt === 1 ? new kit.CallConflictError(call, 'taken') : new Error('down');
-        },
-        confirm: () => undefined,
-        cancel: ({ caller }) => void cancels.push(caller?.hadConflict),
-      },
-    },
-  });
-  const coordinator = kit.createCoordinator({ db, definitions: [definition], ...TIMING, onError: () => 0 });
-  await coordinator.start();
-  return { coordinator, definition, cancels };
-}
-
-/** A TCC whose try has met a conflict, and then another error. */
-const contestedTcc = (dialect: Dialect): Store => ({
-  name: `tcc-conflict-${dialect}`,
-  since: 11,
-  serverTimes: true,
-  async write(site) {
-    const { coordinator, definition } = await openContestedTcc(site, dialect);
-    await coordinator.begin(definition, { id: 'contested', input: ORDER });
-    await until('the second error', async () =>
-      JSON.stringify(await coordinator.status('contested')).includes('down'),
-    );
-    await coordinator.close();
-  },
-  async read(site) {
-    const { coordinator, cancels } = await openContestedTcc(site, dialect);
-    site.atEnd(() => coordinator.close());
-    await coordinator.cancel('contested');
-    assert.equal((await coordinator.wait('contested')).status, 'cancelled');
-    assert.deepEqual(cancels, [true]);
-  },
-});
-
 async function openSaga(site: Site, dialect: Dialect, hanging: readonly string[] = []) {
   const { kit, db, calls, handler, allHang } = await participants(site, dialect, hanging);
   const step = (name: string) => ({
@@ -323,7 +280,7 @@ const incarnations = (kind: Database): Store => ({
 });
 
 export const sagaStores: Store[] = [
-  ...DIALECTS.flatMap((dialect) => [tcc(dialect), contestedTcc(dialect), saga(dialect), barrier(dialect)]),
+  ...DIALECTS.flatMap((dialect) => [tcc(dialect), saga(dialect), barrier(dialect)]),
   barrier('redis'),
   ...DATABASES.map(incarnations),
   ...[...DIALECTS, 'redis' as const, 'mongodb' as const].map(stamps),

@@ -41,10 +41,8 @@ export interface BranchRecord {
   readonly output?: unknown;
   /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
   readonly types?: unknown;
-  /** Why the try refused, or why its last attempt failed. */
+  /** Why the try refused, or why its last attempt failed. An attempt that the deadline interrupts replaces no conflict. */
   readonly tryError?: string;
-  /** Whether an earlier attempt at the try ended in `CALL_CONFLICT`. A cancel without a `seq` must then undo only the call that came first. */
-  readonly hadConflict?: true;
   /** Why the last attempt at the confirm or cancel failed. */
   readonly secondError?: string;
 }
@@ -177,12 +175,18 @@ function returned(machine: TccMachine, event: Extract<TccEvent, { type: 'returne
   const inFlight = new Set(machine.inFlight);
   inFlight.delete(branch);
   const trying = machine.record.status === 'trying';
+  // A try that the deadline interrupts does not show that a conflict was fixed, and the cancel must know of that conflict.
+  const keepsConflict =
+    trying && machine.deadlinePassed && result.outcome === 'failed' && isConflictText(known.tryError);
   const next: TccMachine = {
     ...machine,
     inFlight,
     record: {
       ...machine.record,
-      branches: { ...machine.record.branches, [branch]: after(known, result, trying) },
+      branches: {
+        ...machine.record.branches,
+        [branch]: keepsConflict ? known : after(known, result, trying),
+      },
     },
   };
   if (inFlight.size === 0) return settle(next);
@@ -192,15 +196,14 @@ function returned(machine: TccMachine, event: Extract<TccEvent, { type: 'returne
 
 function after(known: BranchRecord, result: InvocationResult, trying: boolean): BranchRecord {
   if (result.outcome === 'succeeded') {
-    const { try: tried, second, output, types, tryError, hadConflict } = known;
-    if (!trying) return branchRecord({ try: tried, second: 'done', output, types, tryError, hadConflict });
+    const { try: tried, second, output, types, tryError } = known;
+    if (!trying) return branchRecord({ try: tried, second: 'done', output, types, tryError });
     return branchRecord({ try: 'succeeded', second, output: result.output, types: result.types });
   }
   // Only a try may refuse: a confirm or a cancel has to succeed in the end, so there a refusal is a failure.
   if (!trying) return { ...known, secondError: result.error };
   const tried = result.outcome === 'refused' ? 'refused' : known.try;
-  const conflict = isConflictText(known.tryError) && { hadConflict: true as const };
-  return { ...known, ...conflict, try: tried, tryError: result.error };
+  return { ...known, try: tried, tryError: result.error };
 }
 
 /** A record without the fields that are undefined. */

@@ -68,14 +68,6 @@ export function localCaller(caller: Caller): Caller {
   return caller;
 }
 
-const afterConflicts = /* @__PURE__ */ processWide('tcc-saga#afterConflicts', () => new WeakSet<Caller>());
-
-/** Notes that a try before the last one met a conflict. The code may have been fixed since, so only calls without a `seq` are suspect. */
-export function afterEarlierConflict(caller: Caller): Caller {
-  afterConflicts.add(caller);
-  return caller;
-}
-
 /**
  * Makes a call, unless this attempt has made a different one with its key. A call counts as a repetition if the earlier one has
  * failed. So does a call with an equal input, if that is the saga's own input, or the call has a `seq` or is the very same object.
@@ -126,7 +118,6 @@ export async function sendDistinct<T>(
     ...(numbered && { numbered }),
     ...(isFirst && { position, firstInput: input }),
     ...(list && { list }),
-    ...(call.seq === undefined && afterConflicts.has(call.caller) && { hadConflict: true }),
   };
   made.set(barrier, { call, caller, input, participant, position });
   try {

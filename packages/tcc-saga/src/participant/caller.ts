@@ -5,7 +5,7 @@ import type { SagaOp, StepRecord } from '../core/saga.js';
 import type { BranchRecord, TccOp } from '../core/tcc.js';
 import { CallConflictError } from '../errors.js';
 import type { ClaimedInstance, InstanceRecord } from '../stores/store.js';
-import { afterEarlierConflict, localCaller } from './attempt-calls.js';
+import { localCaller } from './attempt-calls.js';
 import { digestOfJson } from './digest.js';
 
 /** The stored facts of an instance from which its calls follow. */
@@ -72,8 +72,7 @@ export function callerOfBranch(
 ): Caller {
   if (op !== 'cancel') return callerOf(instance);
   if (known?.try === 'succeeded') return callerOf(instance, { undoes: 'step' });
-  if (isConflictText(known?.tryError)) return callerOf(instance, { hadConflict: true });
-  return known?.hadConflict === true ? afterEarlierConflict(callerOf(instance)) : callerOf(instance);
+  return callerOf(instance, isConflictText(known?.tryError) ? { hadConflict: true } : {});
 }
 
 /** The field of a new instance's record that says who began it. */

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { QuorateError } from '@quorate/runtime';
+import { abortable, deferred, QuorateError } from '@quorate/runtime';
 import { inSchema, migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import {
@@ -404,38 +404,44 @@ it('lets a TCC cancel none of the lines that a conflict kept from being tried', 
   expect(effects).toEqual(['try lamp']);
 });
 
-it.each([
-  ['fails', new Error('the stock is down')],
-  ['is refused', new BranchRefused('the stock is closed')],
-])('lets a TCC remember a conflict when a later try %s', async (_, error) => {
+it('lets a TCC keep a conflict when the order to cancel interrupts the next try', async () => {
   const stock = await remote();
+  const isRepeated = deferred();
   const coordinator = await begun(
     KINDS.tcc(async (call) => {
-      if (call.op === 'try' && call.attempt !== 1) throw error;
+      if (call.op === 'try' && call.attempt !== 1) {
+        isRepeated.resolve();
+        await abortable(deferred().promise, call.signal);
+      }
       for (const input of call.op === 'try' ? ['lamp', 'desk'] : ['desk', 'lamp'])
         await stock({ ...call, input });
     }),
     '',
   );
-  await reaches(coordinator, { branches: { stock: { tryError: expect.stringContaining('the stock is') } } });
-  if (!(error instanceof BranchRefused)) await coordinator.cancel('1001');
+  await isRepeated.promise;
+  await coordinator.cancel('1001');
   await reaches(coordinator, { branches: { stock: { secondError: CONFLICT.error } } });
   expect(effects).toEqual(['try lamp']);
 });
 
-it('lets a TCC cancel with another input once its conflict is fixed', async () => {
+it.each([
+  ['numbering both calls', { lamp: { seq: 0 }, desk: { seq: 1 } }],
+  ['numbering the second call', { lamp: {}, desk: { seq: 1 } }],
+  ['removing the second call', { lamp: {} }],
+])('lets a TCC cancel with another input once its conflict is fixed by %s', async (_, fixed) => {
   const stock = await remote();
   const coordinator = await begun(
     KINDS.tcc(async (call) => {
       const isFixed = call.op !== 'try' || call.attempt !== 1;
-      for (const [seq, sku] of ['lamp', 'desk'].entries())
-        await stock({ ...call, input: call.op === 'try' ? sku : `the ${sku}`, ...(isFixed && { seq }) });
+      for (const [sku, number] of Object.entries(isFixed ? fixed : { lamp: {}, desk: {} }))
+        await stock({ ...call, ...number, input: call.op === 'try' ? sku : `the ${sku}` });
       if (call.op === 'try') throw new BranchRefused('the order is too large');
     }),
     '',
   );
   await reaches(coordinator, { status: 'cancelled' });
-  expect(effects).toEqual(['try lamp', 'try desk', 'cancel the lamp', 'cancel the desk']);
+  const skus = Object.keys(fixed);
+  expect(effects).toEqual([...skus.map((sku) => `try ${sku}`), ...skus.map((sku) => `cancel the ${sku}`)]);
 });
 
 it('lets a saga address the row of another one on purpose', async () => {
