@@ -50,10 +50,13 @@ function installed() {
   return true;
 }
 
-/** Points node-gyp at the headers beside the running Node, if it has them. Otherwise node-gyp downloads them. */
+/**
+ * Points node-gyp at the headers beside the running Node, if it has them. Otherwise node-gyp downloads them.
+ * This overrides npm's own `nodedir`, which can belong to another Node.
+ */
 function useLocalHeaders() {
   const prefix = dirname(dirname(process.execPath));
-  if (existsSync(join(prefix, 'include/node/node.h'))) process.env.npm_config_nodedir ??= prefix;
+  if (existsSync(join(prefix, 'include/node/node.h'))) process.env.npm_config_nodedir = prefix;
 }
 
 function npm(what, ...args) {
@@ -75,14 +78,25 @@ function provideSqlite() {
   const folder = join(root, 'node_modules/better-sqlite3');
   const inUse = join(folder, 'build/Release/better_sqlite3.node');
   const kept = join(folder, `builds/${process.platform}-${process.arch}-${process.versions.modules}.node`);
-  if (existsSync(kept)) return copyWhole(kept, inUse);
+  if (existsSync(kept) && canLoad(kept)) return copyWhole(kept, inUse);
   if (process.argv.includes('--no-sqlite')) return;
   useLocalHeaders();
   // Fully optimised, SQLite would take longer to compile than all tests spend in it.
   process.env.CFLAGS ??= '-O1';
   process.env.CXXFLAGS ??= '-O1';
   npm('fetching or compiling SQLite, this once', 'rebuild', 'better-sqlite3', '--ignore-scripts=false');
+  if (!canLoad(inUse)) {
+    console.error(
+      `[setup] ${inUse} does not load in Node ${process.version}. Check that \`npm config get nodedir\` is unset or belongs to this Node.`,
+    );
+    process.exit(1);
+  }
   copyWhole(inUse, kept);
+}
+
+/** Asks a new process, because this one may already have opened another build under the same path. */
+function canLoad(build) {
+  return spawnSync(process.execPath, ['-e', 'require(process.argv[1])', build]).status === 0;
 }
 
 /** Leaves no part of a file behind, and does not disturb a process that has loaded the old one. */
