@@ -17,7 +17,7 @@ import {
   type Transport,
   TransportError,
 } from '@quorate/transport';
-import { lastValueFrom, type Observable } from 'rxjs';
+import { defer, lastValueFrom, type Observable } from 'rxjs';
 
 /** The context of a handler: `@Ctx() context: QuorateContext`. */
 export class QuorateContext extends BaseRpcContext<[Message]> {
@@ -127,17 +127,20 @@ export class QuorateClient extends ClientProxy {
     return this.#options.transport as T;
   }
 
-  /** Sends `data` as it is now, although the request begins only with a subscription. */
+  /** Each subscription makes a request, and sends `data` as it is at that moment, although the client connects first. */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override send<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
-    return super.send(pattern, asSent(data));
+    // A subclass may encode the data in its own way, for which it needs the original.
+    if (this.publish !== QuorateClient.prototype.publish) return super.send(pattern, data);
+    return defer(() => super.send<Result>(pattern, asSent(data)));
   }
 
   /** Sends `data` as it is now, although the client connects first. */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override emit<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
+    if (this.dispatchEvent !== QuorateClient.prototype.dispatchEvent) return super.emit(pattern, data);
     return super.emit(pattern, asSent(data));
   }
 

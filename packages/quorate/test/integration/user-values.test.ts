@@ -283,7 +283,7 @@ function microservice(name: 'send' | 'emit' | 'answer'): Member {
     return async (value, id, made) => {
       trip = { value, id };
       if (name === 'answer') return firstValueFrom(client.send(name, 'please'));
-      await firstValueFrom(during(client[name](name, value), made), { defaultValue: undefined });
+      await during(firstValueFrom(client[name](name, value), { defaultValue: undefined }), made);
       return take(id);
     };
   };

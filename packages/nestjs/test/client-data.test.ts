@@ -1,0 +1,87 @@
+// When `QuorateClient` reads the data that it sends. An observable of `send` makes a new request for each subscription.
+import 'reflect-metadata';
+import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
+import { createMemoryNetwork, createTransport } from '@quorate/transport';
+import { concat, defer, firstValueFrom, lastValueFrom, of, retry, tap } from 'rxjs';
+import { expect, it, onTestFinished, vi } from 'vitest';
+
+async function connected(Client = QuorateClient) {
+  const network = createMemoryNetwork();
+  const [caller, served] = ['shop', 'stock'].map((name) => createTransport(network.link(name)));
+  for (const transport of [caller, served]) onTestFinished(() => transport.close());
+  const events: unknown[] = [];
+  const server = new QuorateServer(served);
+  server.addHandler('echo', (data) => Promise.resolve(data));
+  server.addHandler('check', ({ token }) =>
+    token === 'fresh' ? Promise.resolve('accepted') : Promise.reject(new Error('the token has expired')),
+  );
+  server.addHandler('event', (data) => Promise.resolve(events.push(data)), true);
+  await new Promise((resolve) => server.listen(resolve));
+  return { client: new Client({ transport: caller, to: 'stock', timeoutMs: 30_000 }), events };
+}
+
+it('sends what a reused object held at each subscription to send, and at each call of emit', async () => {
+  const { client, events } = await connected();
+  const data = { page: 0 };
+  const answers = [1, 2, 3].map((page) => {
+    data.page = page;
+    client.emit('event', data);
+    return firstValueFrom(client.send('echo', data));
+  });
+  const pages = [{ page: 1 }, { page: 2 }, { page: 3 }];
+  expect(await Promise.all(answers)).toEqual(pages);
+  await vi.waitFor(() => expect(events).toEqual(pages));
+});
+
+it('reads the data again for a second subscription', async () => {
+  const { client } = await connected();
+  const data = { page: 1 };
+  const page = client.send('echo', data);
+  expect(await firstValueFrom(page)).toEqual({ page: 1 });
+  data.page = 2;
+  expect(await firstValueFrom(page)).toEqual({ page: 2 });
+});
+
+it('sends a renewed token with a retry', async () => {
+  const { client } = await connected();
+  const request = { token: 'expired' };
+  const renew = defer(() => of((request.token = 'fresh')));
+  const answer = client.send('check', request).pipe(retry({ count: 1, delay: () => renew }));
+  expect(await firstValueFrom(answer)).toBe('accepted');
+});
+
+it('sends what an earlier observable has filled in', async () => {
+  const { client } = await connected();
+  const request = { token: '' };
+  const login = of('fresh').pipe(tap((token) => (request.token = token)));
+  expect(await lastValueFrom(concat(login, client.send('check', request)))).toBe('accepted');
+});
+
+const encoded = (packet) => ({
+  ...packet,
+  data: { ms: packet.data.at.getTime(), tags: [...packet.data.tags] },
+});
+const typed = () => ({ at: new Date(5), tags: new Set(['new']) });
+
+it('gives the original data to a subclass that encodes requests', async () => {
+  const { client } = await connected(
+    class extends QuorateClient {
+      override publish(packet, callback) {
+        return super.publish(encoded(packet), callback);
+      }
+    },
+  );
+  expect(await firstValueFrom(client.send('echo', typed()))).toEqual({ ms: 5, tags: ['new'] });
+});
+
+it('gives the original data to a subclass that encodes events', async () => {
+  const { client, events } = await connected(
+    class extends QuorateClient {
+      override dispatchEvent(packet) {
+        return super.dispatchEvent(encoded(packet));
+      }
+    },
+  );
+  await firstValueFrom(client.emit('event', typed()));
+  await vi.waitFor(() => expect(events).toEqual([{ ms: 5, tags: ['new'] }]));
+});
