@@ -131,8 +131,7 @@ export class QuorateClient extends ClientProxy {
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override send<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
-    // A subclass may encode the data in its own way, for which it needs the original.
-    if (this.publish !== QuorateClient.prototype.publish) return super.send(pattern, data);
+    if (this.#isIntercepted('publish')) return super.send(pattern, data);
     return defer(() => super.send<Result>(pattern, asSent(data)));
   }
 
@@ -140,8 +139,17 @@ export class QuorateClient extends ClientProxy {
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override emit<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
-    if (this.dispatchEvent !== QuorateClient.prototype.dispatchEvent) return super.emit(pattern, data);
-    return super.emit(pattern, asSent(data));
+    return super.emit(pattern, this.#isIntercepted('dispatchEvent') ? data : asSent(data));
+  }
+
+  /** Whether a hook or a subclass sees the packet. It may need the types of the original data, which a copy would lose. */
+  #isIntercepted(sender: 'publish' | 'dispatchEvent'): boolean {
+    const own = QuorateClient.prototype;
+    return (
+      this.onDispatchHook !== undefined ||
+      this.createPacket !== own.createPacket ||
+      this[sender] !== own[sender]
+    );
   }
 
   protected publish(packet: ReadPacket, callback: (answer: WritePacket) => void): () => void {

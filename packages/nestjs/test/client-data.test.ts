@@ -85,3 +85,25 @@ it('gives the original data to a subclass that encodes events', async () => {
   await firstValueFrom(client.emit('event', typed()));
   await vi.waitFor(() => expect(events).toEqual([{ ms: 5, tags: ['new'] }]));
 });
+
+it('gives the original data to a subclass that encodes its packets', async () => {
+  const { client, events } = await connected(
+    class extends QuorateClient {
+      override createPacket(pattern, data) {
+        return encoded(super.createPacket(pattern, data));
+      }
+    },
+  );
+  expect(await firstValueFrom(client.send('echo', typed()))).toEqual({ ms: 5, tags: ['new'] });
+  await firstValueFrom(client.emit('event', typed()));
+  await vi.waitFor(() => expect(events).toEqual([{ ms: 5, tags: ['new'] }]));
+});
+
+it('gives the original data to a dispatch hook', async () => {
+  const { client } = await connected();
+  const [data, seen] = [{ at: new Date(5) }, [] as unknown[]];
+  client.setOnDispatchHook((packet) => seen.push(packet.data));
+  await firstValueFrom(client.send('echo', data));
+  await firstValueFrom(client.emit('event', data));
+  expect(seen).toEqual([data, data]);
+});
