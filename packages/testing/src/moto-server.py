@@ -5,6 +5,7 @@ Developer Guide:
 
 - Requests run one at a time, and a long poll looks again each time. Otherwise two receivers can get one message group.
 - All messages whose visibility timeout has ended come back together. Otherwise the last of a group overtakes the first.
+- The clock stands still while a request runs. Otherwise a timeout can end in the middle of a receive, with the same result.
 - A receipt handle that is old or has expired is refused.
 - A deduplication id counts for five minutes, also after its message was deleted.
 - A message with a character that XML forbids is refused.
@@ -38,6 +39,12 @@ turn = threading.Lock()
 # By the name of a queue, the long polls that wait for its next change.
 polls = collections.defaultdict(lambda: threading.Condition(turn))
 sent_at = {}
+now_ms = time.time() * 1000
+
+
+def read_clock():
+    global now_ms
+    now_ms = time.time() * 1000
 
 
 def wraps(owner):
@@ -64,6 +71,7 @@ def receive_message(original, self, name, count, wait_seconds, *rest):
         if messages or left <= 0:
             return messages
         polls[name].wait(min(left, POLL_SECONDS))
+        read_clock()
 
 
 @wraps(SQSBackend)
@@ -99,11 +107,12 @@ def publish(original, self, message, *rest, **named):
     return original(self, message, *rest, **named)
 
 
+moto.sqs.models.unix_time_millis = lambda: now_ms
+
 # Moto's own versions of these functions take more than half of the time of a request.
 MODULES = list(moto.backends.list_of_moto_modules())
 moto.backends.list_of_moto_modules = lambda: MODULES
 moto.sqs.models.camelcase_to_underscores = functools.cache(moto.sqs.models.camelcase_to_underscores)
-moto.sqs.models.unix_time_millis = lambda: time.time() * 1000
 moto.core.responses.method_names_from_class = functools.cache(moto.core.responses.method_names_from_class)
 
 application = DomainDispatcherApplication(create_backend_app)
@@ -135,6 +144,7 @@ class Handler(BaseHTTPRequestHandler):
         )
         head = []
         with turn:
+            read_clock()
             text = b"".join(application(environ, lambda *given: head.extend(given)))
         self.answer(head[0], head[1], text)
 
