@@ -146,6 +146,14 @@ it("runs the release's tests on today's sources alone, also where an entry point
   expect(() => read('packages/a/src/core.ts')).toThrow('ENOENT');
 });
 
+it("gives the release's tests today's emulator of SQS", () => {
+  const emulator = 'packages/testing/src/moto-server.py';
+  const files = { ...RELEASE, 'packages/testing/package.json': '{ "private": true }' };
+  const tree = treeOf({ ...files, [emulator]: 'old' });
+  installToday(treeOf({ ...files, 'node_modules/pg/index.js': 'driver', [emulator]: 'new' }), tree);
+  expect(readFileSync(join(tree, emulator), 'utf8')).toBe('new');
+});
+
 describe('the verdict', () => {
   const excuses = [{ reason: 'a wrong result', tests: { a: ['one', 'two'] } }];
 

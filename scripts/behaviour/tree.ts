@@ -7,6 +7,9 @@ import { type Package, publishedPackages } from '../surface/packages.ts';
 /** The parts of a package that users get. Its tests, benchmarks and README stay those of the release. */
 export const PRODUCT = ['package.json', 'src', 'bin'];
 
+/** The emulator of SQS is a server like the others, so the tests of a release get today's. */
+const EMULATOR = 'packages/testing/src/moto-server.py';
+
 /** Writes the files of `commit` into `tree`. */
 export function unpack(root: string, commit: string, tree: string): void {
   const input = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 2 ** 30 });
@@ -20,7 +23,7 @@ export function lendHistory(root: string, tree: string): void {
   writeFileSync(join(tree, '.git/objects/info/alternates'), execFileSync('git', args, { cwd: root }));
 }
 
-/** Replaces the release's published packages by copies of today's, and lends it today's third-party modules. */
+/** Replaces the release's published packages by copies of today's, and lends it today's third-party modules and emulator. */
 export function installToday(root: string, tree: string): void {
   const [released, today] = [publishedPackages(tree), publishedPackages(root)];
   for (const { name } of today) {
@@ -31,6 +34,7 @@ export function installToday(root: string, tree: string): void {
     }
   }
   for (const one of released) forwardMovedEntries(one);
+  if (existsSync(join(tree, EMULATOR))) cpSync(join(root, EMULATOR), join(tree, EMULATOR));
   linkModules(root, tree);
 }
 
