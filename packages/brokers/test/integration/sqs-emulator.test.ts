@@ -12,7 +12,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { PREFIX, sqsClients } from './sqs-clients.js';
 
 const GROUPS = 12;
-const ROUNDS = 5;
+const ROUNDS = 20;
 const BACKLOG_BATCHES = 150;
 /** As many as one request takes. */
 const POSITIONS = Array.from({ length: 10 }, (_, position) => String(position));
@@ -24,7 +24,9 @@ it('returns a message group in order, even if its visibility timeout ends during
   const { QueueUrl } = await sqs.send(
     new CreateQueueCommand({ QueueName, Attributes: { FifoQueue: 'true' } }),
   );
-  onTestFinished(async () => void (await sqs.send(new DeleteQueueCommand({ QueueUrl }))));
+  onTestFinished(async () => {
+    await sqs.send(new DeleteQueueCommand({ QueueUrl }));
+  });
 
   async function sendBatch(MessageGroupId: string): Promise<void> {
     const Entries = POSITIONS.map((position) => ({
