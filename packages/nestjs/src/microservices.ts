@@ -127,29 +127,27 @@ export class QuorateClient extends ClientProxy {
     return this.#options.transport as T;
   }
 
-  /** Each subscription makes a request, and sends `data` as it is at that moment, although the client connects first. */
+  /**
+   * Each subscription makes a request, and sends `data` as it is at that moment. With a dispatch hook, or a subclass that
+   * overrides how the client connects or sends, `data` is read after connecting.
+   */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override send<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
-    if (this.#isIntercepted('publish')) return super.send(pattern, data);
-    return defer(() => super.send<Result>(pattern, asSent(data)));
+    return defer(() => super.send<Result>(pattern, isIntercepted(this, 'publish') ? data : snapshot(data)));
   }
 
-  /** Sends `data` as it is now, although the client connects first. */
+  /** Sends `data` as it is now, with the same exceptions as {@link send}. */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override emit<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
-    return super.emit(pattern, this.#isIntercepted('dispatchEvent') ? data : asSent(data));
+    return super.emit(pattern, isIntercepted(this, 'dispatchEvent') ? data : snapshot(data));
   }
 
-  /** Whether a hook or a subclass sees the packet. It may need the types of the original data, which a copy would lose. */
-  #isIntercepted(sender: 'publish' | 'dispatchEvent'): boolean {
-    const own = QuorateClient.prototype;
-    return (
-      this.onDispatchHook !== undefined ||
-      this.createPacket !== own.createPacket ||
-      this[sender] !== own[sender]
-    );
+  /** A hook that was set while the client connected gets the original data too. */
+  protected override createPacket(pattern: unknown, data: unknown): ReadPacket {
+    const original = this.onDispatchHook === undefined ? undefined : originals.get(data as object);
+    return super.createPacket(pattern, original ?? data);
   }
 
   protected publish(packet: ReadPacket, callback: (answer: WritePacket) => void): () => void {
@@ -185,11 +183,27 @@ export class QuorateClient extends ClientProxy {
   }
 }
 
-/** The data as the other side will get it. Data that JSON cannot hold stays as it is, so that the observable reports the error. */
-function asSent(data: unknown): unknown {
-  if (typeof data !== 'object') return data;
+/** Whether a hook or a subclass takes part in sending. It may need the original data: its types, or what it fills in. */
+function isIntercepted(client: QuorateClient, sender: 'publish' | 'dispatchEvent'): boolean {
+  const methods = ['onDispatchHook', 'connect', 'createPacket', sender] as const;
+  return methods.some((name) => client[name] !== QuorateClient.prototype[name]);
+}
+
+/** The data from which each snapshot was taken. */
+const originals = new WeakMap<object, object>();
+
+/**
+ * A copy that encodes to the same JSON. Data that has none, such as a raw number with too many digits, stays as it is. So does
+ * data that JSON cannot hold, so that the observable reports the error.
+ */
+function snapshot(data: unknown): unknown {
+  if (typeof data !== 'object' || data === null) return data;
   try {
-    return fromJson(toJson(data)) ?? data;
+    const body = toJson(data);
+    const copy = fromJson(body);
+    if (copy === null || Buffer.compare(toJson(copy), body) !== 0) return data;
+    if (typeof copy === 'object') originals.set(copy, data);
+    return copy;
   } catch {
     return data;
   }

@@ -1,7 +1,9 @@
 // When `QuorateClient` reads the data that it sends. An observable of `send` makes a new request for each subscription.
 import 'reflect-metadata';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
-import { createMemoryNetwork, createTransport } from '@quorate/transport';
+import { createMemoryNetwork, createTransport, toJson } from '@quorate/transport';
 import { concat, defer, firstValueFrom, lastValueFrom, of, retry, tap } from 'rxjs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
@@ -17,7 +19,7 @@ async function connected(Client = QuorateClient) {
   );
   server.addHandler('event', (data) => Promise.resolve(events.push(data)), true);
   await new Promise((resolve) => server.listen(resolve));
-  return { client: new Client({ transport: caller, to: 'stock', timeoutMs: 30_000 }), events };
+  return { client: new Client({ transport: caller, to: 'stock', timeoutMs: 30_000 }), events, served };
 }
 
 it('sends what a reused object held at each subscription to send, and at each call of emit', async () => {
@@ -106,4 +108,61 @@ it('gives the original data to a dispatch hook', async () => {
   await firstValueFrom(client.send('echo', data));
   await firstValueFrom(client.emit('event', data));
   expect(seen).toEqual([data, data]);
+});
+
+const stamp = (packet) => (packet.metadata = { ms: packet.data.at.getTime() });
+
+it('gives the original data to a hook that is set after the call', async () => {
+  const { client, events } = await connected();
+  const answer = client.send('echo', { at: new Date(5) });
+  const emitted = client.emit('event', { at: new Date(6) });
+  const early = firstValueFrom(client.send('echo', { at: new Date(7) }));
+  client.setOnDispatchHook(stamp);
+  await firstValueFrom(emitted);
+  expect(await early).toEqual({ at: new Date(7).toJSON() });
+  expect(await firstValueFrom(answer)).toEqual({ at: new Date(5).toJSON() });
+  await vi.waitFor(() => expect(events).toEqual([{ at: new Date(6).toJSON() }]));
+});
+
+it('gives the original data to a spy that is set between send and the subscription', async () => {
+  const { client } = await connected();
+  const data = { at: new Date(5) };
+  const answer = client.send('echo', data);
+  const publish = vi.spyOn(client, 'publish');
+  await firstValueFrom(answer);
+  expect(publish.mock.calls[0][0].data).toBe(data);
+});
+
+it("sends what a subclass's connect has filled in", async () => {
+  const request = { token: '' };
+  const { client, events } = await connected(
+    class extends QuorateClient {
+      override async connect() {
+        await super.connect();
+        request.token = 'fresh';
+      }
+    },
+  );
+  expect(await firstValueFrom(client.send('check', request))).toBe('accepted');
+  request.token = '';
+  client.emit('event', request);
+  await vi.waitFor(() => expect(events).toEqual([{ token: 'fresh' }]));
+});
+
+it('works through a proxy of a client with bound methods', async () => {
+  const { client, events } = await connected();
+  for (const name of ['connect', 'publish', 'dispatchEvent']) client[name] = client[name].bind(client);
+  const proxy = new Proxy(client, {});
+  expect(await firstValueFrom(proxy.send('echo', { page: 1 }))).toEqual({ page: 1 });
+  proxy.emit('event', { page: 2 });
+  await vi.waitFor(() => expect(events).toEqual([{ page: 2 }]));
+});
+
+it('keeps every digit of a raw JSON number', async () => {
+  // Node 20 has the function only behind a flag.
+  if (!('rawJSON' in JSON)) setFlagsFromString('--harmony-json-parse-with-source');
+  const id = runInNewContext('JSON.rawJSON("9007199254740993")');
+  const { client, served } = await connected();
+  served.respond('text', ({ body }) => toJson({ response: Buffer.from(body).toString() }));
+  expect(await firstValueFrom(client.send('text', { id }))).toBe('{"id":9007199254740993}');
 });
