@@ -128,26 +128,20 @@ export class QuorateClient extends ClientProxy {
   }
 
   /**
-   * Each subscription makes a request, and sends `data` as it is at that moment. With a dispatch hook, or a subclass that
-   * overrides how the client connects or sends, `data` is read after connecting.
+   * Each subscription makes a request, and sends `data` as it is at that moment. If a dispatch hook is set by then, or a
+   * subclass overrides how the client connects or sends, `data` is read after connecting.
    */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
-  override send<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
+  override send<Result = any, Input = any>(pattern: any, data: Input): Observable<Result> {
     return defer(() => super.send<Result>(pattern, isIntercepted(this, 'publish') ? data : snapshot(data)));
   }
 
   /** Sends `data` as it is now, with the same exceptions as {@link send}. */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
-  override emit<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
+  override emit<Result = any, Input = any>(pattern: any, data: Input): Observable<Result> {
     return super.emit(pattern, isIntercepted(this, 'dispatchEvent') ? data : snapshot(data));
-  }
-
-  /** A hook that was set while the client connected gets the original data too. */
-  protected override createPacket(pattern: unknown, data: unknown): ReadPacket {
-    const original = this.onDispatchHook === undefined ? undefined : originals.get(data as object);
-    return super.createPacket(pattern, original ?? data);
   }
 
   protected publish(packet: ReadPacket, callback: (answer: WritePacket) => void): () => void {
@@ -189,21 +183,16 @@ function isIntercepted(client: QuorateClient, sender: 'publish' | 'dispatchEvent
   return methods.some((name) => client[name] !== QuorateClient.prototype[name]);
 }
 
-/** The data from which each snapshot was taken. */
-const originals = new WeakMap<object, object>();
-
 /**
  * A copy that encodes to the same JSON. Data that has none, such as a raw number with too many digits, stays as it is. So does
  * data that JSON cannot hold, so that the observable reports the error.
  */
 function snapshot(data: unknown): unknown {
-  if (typeof data !== 'object' || data === null) return data;
+  if (typeof data !== 'object') return data;
   try {
     const body = toJson(data);
     const copy = fromJson(body);
-    if (copy === null || Buffer.compare(toJson(copy), body) !== 0) return data;
-    if (typeof copy === 'object') originals.set(copy, data);
-    return copy;
+    return copy !== null && Buffer.from(JSON.stringify(copy)).equals(body) ? copy : data;
   } catch {
     return data;
   }

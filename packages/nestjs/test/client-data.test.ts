@@ -110,18 +110,11 @@ it('gives the original data to a dispatch hook', async () => {
   expect(seen).toEqual([data, data]);
 });
 
-const stamp = (packet) => (packet.metadata = { ms: packet.data.at.getTime() });
-
-it('gives the original data to a hook that is set after the call', async () => {
-  const { client, events } = await connected();
+it('gives the original data to a hook that is set between send and the subscription', async () => {
+  const { client } = await connected();
   const answer = client.send('echo', { at: new Date(5) });
-  const emitted = client.emit('event', { at: new Date(6) });
-  const early = firstValueFrom(client.send('echo', { at: new Date(7) }));
-  client.setOnDispatchHook(stamp);
-  await firstValueFrom(emitted);
-  expect(await early).toEqual({ at: new Date(7).toJSON() });
+  client.setOnDispatchHook((packet) => (packet.metadata = { ms: packet.data.at.getTime() }));
   expect(await firstValueFrom(answer)).toEqual({ at: new Date(5).toJSON() });
-  await vi.waitFor(() => expect(events).toEqual([{ at: new Date(6).toJSON() }]));
 });
 
 it('gives the original data to a spy that is set between send and the subscription', async () => {
@@ -165,4 +158,15 @@ it('keeps every digit of a raw JSON number', async () => {
   const { client, served } = await connected();
   served.respond('text', ({ body }) => toJson({ response: Buffer.from(body).toString() }));
   expect(await firstValueFrom(client.send('text', { id }))).toBe('{"id":9007199254740993}');
+});
+
+it('sends data whose JSON is null, which Nest refuses as data', async () => {
+  const { client } = await connected();
+  expect(await firstValueFrom(client.send('echo', { toJSON: () => null }))).toBeNull();
+});
+
+it('reports data that JSON cannot hold through the observable', async () => {
+  const { client } = await connected();
+  for (const sent of [client.emit('event', { id: 1n }), client.send('echo', { id: 1n })])
+    await expect(firstValueFrom(sent)).rejects.toThrow('BigInt');
 });
