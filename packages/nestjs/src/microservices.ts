@@ -128,20 +128,22 @@ export class QuorateClient extends ClientProxy {
   }
 
   /**
-   * Each subscription makes a request, and sends `data` as it is at that moment. If a dispatch hook is set by then, or a
-   * subclass overrides how the client connects or sends, `data` is read after connecting.
+   * Each subscription makes a request, and sends `data` as it is at that moment. `data` is read after connecting if a dispatch
+   * hook is set by then, or if you replace `connect`, `createPacket`, `publish` or the `send` of `ClientProxy`.
    */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override send<Result = any, Input = any>(pattern: any, data: Input): Observable<Result> {
+    if (isPatched('send')) return super.send(pattern, data);
     return defer(() => super.send<Result>(pattern, isIntercepted(this, 'publish') ? data : snapshot(data)));
   }
 
-  /** Sends `data` as it is now, with the same exceptions as {@link send}. */
+  /** Sends `data` as it is now. The exceptions of {@link send} apply, with `dispatchEvent` and `emit` for `publish` and `send`. */
   // The signature is Nest's.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
   override emit<Result = any, Input = any>(pattern: any, data: Input): Observable<Result> {
-    return super.emit(pattern, isIntercepted(this, 'dispatchEvent') ? data : snapshot(data));
+    const needsOriginal = isPatched('emit') || isIntercepted(this, 'dispatchEvent');
+    return super.emit(pattern, needsOriginal ? data : snapshot(data));
   }
 
   protected publish(packet: ReadPacket, callback: (answer: WritePacket) => void): () => void {
@@ -177,10 +179,24 @@ export class QuorateClient extends ClientProxy {
   }
 }
 
-/** Whether a hook or a subclass takes part in sending. It may need the original data: its types, or what it fills in. */
+/** The methods at import, since a tracer or a test's spy may replace them on the prototype. */
+const NEST_METHODS = new Map((['send', 'emit'] as const).map((name) => [name, ClientProxy.prototype[name]]));
+const CLIENT_METHODS = new Map(
+  (['onDispatchHook', 'connect', 'createPacket', 'publish', 'dispatchEvent'] as const).map((name) => [
+    name,
+    QuorateClient.prototype[name],
+  ]),
+);
+
+/** Whether Nest's own method was replaced. The replacement expects one call, in the caller's context, with the original data. */
+function isPatched(name: 'send' | 'emit'): boolean {
+  return ClientProxy.prototype[name] !== NEST_METHODS.get(name);
+}
+
+/** Whether a hook, a subclass or a spy takes part in sending. It may need the original data: its types, or what it fills in. */
 function isIntercepted(client: QuorateClient, sender: 'publish' | 'dispatchEvent'): boolean {
   const methods = ['onDispatchHook', 'connect', 'createPacket', sender] as const;
-  return methods.some((name) => client[name] !== QuorateClient.prototype[name]);
+  return methods.some((name) => client[name] !== CLIENT_METHODS.get(name));
 }
 
 /**

@@ -1,11 +1,15 @@
 // When `QuorateClient` reads the data that it sends. An observable of `send` makes a new request for each subscription.
 import 'reflect-metadata';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { ClientProxy } from '@nestjs/microservices';
 import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
 import { createMemoryNetwork, createTransport, toJson } from '@quorate/transport';
 import { concat, defer, firstValueFrom, lastValueFrom, of, retry, tap } from 'rxjs';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
+
+afterEach(() => vi.restoreAllMocks());
 
 async function connected(Client = QuorateClient) {
   const network = createMemoryNetwork();
@@ -124,6 +128,42 @@ it('gives the original data to a spy that is set between send and the subscripti
   const publish = vi.spyOn(client, 'publish');
   await firstValueFrom(answer);
   expect(publish.mock.calls[0][0].data).toBe(data);
+});
+
+it.each(['createPacket', 'publish', 'dispatchEvent'])(
+  'gives the original data to a spy on %s of the prototype',
+  async (name) => {
+    const { client } = await connected();
+    const data = { at: new Date(5) };
+    const spy = vi.spyOn(QuorateClient.prototype, name);
+    await firstValueFrom(client.send('echo', data));
+    await firstValueFrom(client.emit('event', data));
+    const seen = spy.mock.calls.map(([packet, given]) => (name === 'createPacket' ? given : packet.data));
+    expect(new Set(seen)).toEqual(new Set([data]));
+  },
+);
+
+it("calls a wrapper of Nest's send and emit in the caller's context, with the original data", async () => {
+  const { client, events } = await connected();
+  const tenant = new AsyncLocalStorage();
+  for (const name of ['send', 'emit']) {
+    const original = ClientProxy.prototype[name];
+    vi.spyOn(ClientProxy.prototype, name).mockImplementation(function (pattern, data) {
+      return original.call(this, pattern, { tags: [...data.tags], tenant: tenant.getStore() });
+    });
+  }
+  const answer = tenant.run('acme', () => client.send('echo', typed()));
+  tenant.run('acme', () => client.emit('event', typed()));
+  expect(await firstValueFrom(answer)).toEqual({ tags: ['new'], tenant: 'acme' });
+  await vi.waitFor(() => expect(events).toEqual([{ tags: ['new'], tenant: 'acme' }]));
+});
+
+it("calls a stub of Nest's send once, and returns what it returns", async () => {
+  const { client } = await connected();
+  const stubbed = of('stubbed');
+  const send = vi.spyOn(ClientProxy.prototype, 'send').mockReturnValue(stubbed);
+  expect(client.send('echo', { page: 1 })).toBe(stubbed);
+  expect(send).toHaveBeenCalledOnce();
 });
 
 it("sends what a subclass's connect has filled in", async () => {
