@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { parsePayload, stringifyPayload } from '@quorate/outbox/internal';
 import { expect, it, vi } from 'vitest';
 import { fromEnvelope, toEnvelope } from '../src/driver/envelope.js';
+import { checkDepth } from '../src/driver/payload-depth.js';
 
 const number = fc.oneof(
   fc.bigInt().map(String),
@@ -59,4 +60,13 @@ it('splits an envelope into tokens only if its payload needs that, whatever digi
   };
   expect(scans('{"amount":12.5}')).toBe(0);
   expect(scans('{"amount":12.50}')).toBeGreaterThan(0);
+});
+
+it('counts the levels of a payload, and neither brackets in its text nor lists side by side', () => {
+  const nested = (levels: number): string => '{"a":['.repeat(levels / 2) + ']}'.repeat(levels / 2);
+  const text = JSON.stringify(['\\', '"', '['.repeat(50_000)]);
+  for (const json of [nested(10_000), text, `[${'[],'.repeat(50_000)}1]`])
+    expect(() => checkDepth(json)).not.toThrow();
+  for (const json of [`[${nested(10_000)}]`, `["\\\\",${nested(10_000)}]`])
+    expect(() => checkDepth(json)).toThrow('more than 10000 levels');
 });

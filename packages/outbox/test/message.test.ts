@@ -26,6 +26,14 @@ describe('a message as the table holds it', () => {
     expect(second).toMatchObject({ key: 'k', ordered: true });
   });
 
+  it('is refused with a code if its payload is nested too deeply', () => {
+    const payload: unknown = JSON.parse('['.repeat(50_000) + ']'.repeat(50_000));
+    const roomy = { ...bounds, maxPayloadBytes: 1_000_000 };
+    expect(() => toRow({ topic: 't', payload }, 'message', createVirtualRuntime(), roomy)).toThrow(
+      expect.objectContaining({ code: 'PAYLOAD_NOT_JSON' }),
+    );
+  });
+
   it('holds any JSON value as it was, within its bounds', () => {
     const runtime = createVirtualRuntime();
     fc.assert(

@@ -13,6 +13,7 @@ import {
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
 import { CLOUD_EVENT_TYPE, FORMAT_HEADER, type Received } from '../driver/envelope.js';
+import { checkDepth } from '../driver/payload-depth.js';
 import { type AnyMessage, SOURCE_HEADER } from './routes.js';
 
 /** Says why no subscriber can use a message. Its payload is then the text that came. */
@@ -51,6 +52,7 @@ export function readRecord(
   let read: BrokerRecord;
   try {
     const { type, ...event } = readEvent(given);
+    checkDepth(event.payload);
     read = foreignBody?.lacksTopic === true ? { ...event, topic: topicOf(type, topics) } : event;
   } catch (error) {
     const headers = { ...given.headers, [UNUSABLE_HEADER]: describeError(error) };
@@ -70,7 +72,7 @@ function topicOf(type: string | undefined, topics: readonly string[]): string {
 
 function readEvent(record: BrokerRecord): BrokerRecord & { readonly type?: string | undefined } {
   const body: unknown = JSON.parse(record.payload);
-  // Throws for a payload that is nested too deeply to be stored.
+  // Throws for a payload that is nested too deeply for this version of Node.
   JSON.stringify(body);
   // The payload of a link is never unwrapped, whatever it looks like.
   if (SOURCE_HEADER in record.headers) return record;

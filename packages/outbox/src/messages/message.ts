@@ -10,7 +10,7 @@ import {
 } from '@quorate/runtime';
 import { describeValue, exceedsAsJson, isDate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
-import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
+import { type AsJson, findLoss, type Loss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */
@@ -176,9 +176,7 @@ export function readMessage(
   if (exceedsAsJson(message.payload, maxPayloadBytes))
     throw tooLarge(`${at}.payload`, `more than ${String(maxPayloadBytes)}`, maxPayloadBytes);
   const payload = toJson(`${at}.payload`, message.payload, maxPayloadBytes);
-  const loss = findLoss(message.payload, changes);
-  if (loss !== undefined)
-    throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
+  refuseLoss(`${at}.payload`, message.payload, changes);
   const dedupeKey =
     message.dedupeKey === undefined ? undefined : identifierOption(`${at}.dedupeKey`, message.dedupeKey);
   const givenHeaders = { ...commonHeaders, ...checkHeaders(`${at}.headers`, message.headers ?? {}) };
@@ -315,6 +313,19 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
   const bytes = Buffer.byteLength(json);
   if (bytes > maxBytes) throw tooLarge(at, String(bytes), maxBytes);
   return json;
+}
+
+function refuseLoss(at: string, payload: unknown, changes: ValueChanges | undefined): void {
+  let loss: Loss | undefined;
+  try {
+    loss = findLoss(payload, changes);
+  } catch (cause) {
+    // Node 26 writes JSON of any depth, so this walk can be the first to run out of stack.
+    if (!(cause instanceof RangeError)) throw cause;
+    throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at} is nested too deeply; flatten it`, { cause });
+  }
+  if (loss !== undefined)
+    throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}${loss.path} ${loss.problem}`);
 }
 
 function tooLarge(at: string, bytes: string, maxBytes: number): InvalidMessageError {
