@@ -8,7 +8,7 @@ import { type Package, publishedPackages } from '../surface/packages.ts';
 export const PRODUCT = ['package.json', 'src', 'bin'];
 
 /** The emulator of SQS is a server like the others, so the tests of a release get today's. */
-const EMULATOR = 'packages/testing/src/moto-server.py';
+const EMULATOR = ['packages/testing/src/moto-server.py', 'packages/testing/src/services/sqs.ts'];
 
 /** Writes the files of `commit` into `tree`. */
 export function unpack(root: string, commit: string, tree: string): void {
@@ -34,7 +34,7 @@ export function installToday(root: string, tree: string): void {
     }
   }
   for (const one of released) forwardMovedEntries(one);
-  if (existsSync(join(tree, EMULATOR))) cpSync(join(root, EMULATOR), join(tree, EMULATOR));
+  for (const file of EMULATOR) if (existsSync(join(tree, file))) cpSync(join(root, file), join(tree, file));
   linkModules(root, tree);
 }
 

@@ -1,5 +1,6 @@
+import { spawnSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { type ServiceDescriptor, which } from '../descriptor.js';
 
 /**
@@ -13,7 +14,7 @@ export const sqs: ServiceDescriptor = {
   condaPackage: 'moto',
   onDemand: true,
   locate(folder) {
-    const server = which('moto_server', folder);
+    const server = behindShim(which('moto_server', folder));
     return server === undefined ? undefined : which('python3', dirname(realpathSync(server)));
   },
   plan: ({ program, ports }) => ({
@@ -31,3 +32,10 @@ export const sqs: ServiceDescriptor = {
     return /^moto (\S+)$/.exec(text)?.[1] ?? 'unknown';
   },
 };
+
+/** The shims of pyenv share a folder, but `python3` and `moto_server` there can belong to different installations. */
+function behindShim(program: string | undefined): string | undefined {
+  if (program === undefined || basename(dirname(program)) !== 'shims') return program;
+  const { status, stdout } = spawnSync('pyenv', ['which', basename(program)], { encoding: 'utf8' });
+  return status === 0 ? stdout.trim() : undefined;
+}
