@@ -1,7 +1,7 @@
 // Sets up a fresh clone with nothing but Node and npm. Takes a few milliseconds if that is already done.
 // .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; `--no-sqlite` only restores a kept build.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { hasSqlite } from './has-sqlite.mjs';
 
@@ -79,6 +79,8 @@ function provideSqlite() {
   const inUse = join(folder, 'build/Release/better_sqlite3.node');
   const kept = join(folder, `builds/${process.platform}-${process.arch}-${process.versions.modules}.node`);
   if (existsSync(kept) && canLoad(kept)) return copyWhole(kept, inUse);
+  // A process that has tried to load the build of another Node cannot load the right one afterwards.
+  rmSync(inUse, { force: true });
   if (process.argv.includes('--no-sqlite')) return;
   useLocalHeaders();
   // Fully optimised, SQLite would take longer to compile than all tests spend in it.

@@ -33,8 +33,8 @@ function workspace() {
      fs.cpSync('../../compiled', '../../${BUILD}');`,
   );
   write('compiled', readFileSync(join(root, BUILD)));
-  const setUp = (env = {}) =>
-    spawnSync(process.execPath, ['scripts/setup.mjs'], {
+  const setUp = (env = {}, ...flags: string[]) =>
+    spawnSync(process.execPath, ['scripts/setup.mjs', ...flags], {
       cwd: folder,
       env: { ...process.env, ...env },
       encoding: 'utf8',
@@ -73,4 +73,11 @@ it('restores a kept build of SQLite without compiling', () => {
   expect(setUp().status).toBe(0);
   expect(read(BUILD).equals(read('compiled'))).toBe(true);
   expect(existsSync(join(folder, 'nodedir'))).toBe(false);
+});
+
+it('removes the build of another Node even if it compiles nothing, so that the tests never load it', () => {
+  const { folder, write, setUp } = workspace();
+  write(BUILD, 'a build for another Node');
+  expect(setUp({}, '--no-sqlite').status).toBe(0);
+  expect(existsSync(join(folder, BUILD))).toBe(false);
 });
