@@ -20,18 +20,18 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
         run:
           - npm run check
           - npm run demo
           - TEST_TIER=quick npm test -- --shard=1/2
           - TEST_TIER=quick npm test -- --shard=2/2
         include:
-          - { node: 24, run: npm run test:slow -- --shard=1/4 }
-          - { node: 24, run: npm run test:slow -- --shard=2/4 }
-          - { node: 24, run: npm run test:slow -- --shard=3/4 }
-          - { node: 24, run: npm run test:slow -- --shard=4/4 }
-          - node: 24
+          - { node: 26, run: npm run test:slow -- --shard=1/4 }
+          - { node: 26, run: npm run test:slow -- --shard=2/4 }
+          - { node: 26, run: npm run test:slow -- --shard=3/4 }
+          - { node: 26, run: npm run test:slow -- --shard=4/4 }
+          - node: 26
             run: >-
               npm run check:behaviour -- --except examples --except test/integration/snippets.test.ts
               --except packages/brokers/test/integration/kafka-kit.test.ts
@@ -72,7 +72,7 @@ jobs:
       matrix:
         mysql: ['8.4', '9.7']
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --shm-size=1g --init
     services:
       mysql:

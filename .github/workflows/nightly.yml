@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 330
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --shm-size=4g --init
     steps:
       - uses: actions/checkout@v4

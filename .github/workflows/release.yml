@@ -18,7 +18,7 @@ jobs:
       matrix:
         run: [bash .ci/run, npm run test:release]
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --shm-size=4g --init --cap-add=NET_ADMIN
     steps:
       - uses: actions/checkout@v4
@@ -45,7 +45,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
           cache: npm
       - run: npm ci
       - run: npm run release -- --dry-run

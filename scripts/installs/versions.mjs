@@ -16,6 +16,8 @@ const COMBINATIONS = [
   { node: 22, modules: 'ESM', typescript: '7', peers: 'oldest' },
   { node: 24, modules: 'CommonJS', typescript: '5.9', peers: 'newest' },
   { node: 24, modules: 'ESM', typescript: '5.4', peers: 'oldest' },
+  { node: 26, modules: 'ESM', typescript: '7', peers: 'newest' },
+  { node: 26, modules: 'CommonJS', typescript: '5.9', peers: 'oldest' },
 ];
 /** The packages that the program uses, directly and indirectly. */
 const PACKAGES = ['distributed-lock', 'outbox', 'runtime', 'sql', 'tcc-saga'];
