@@ -8,7 +8,7 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue, exceedsAsJson, isDate, type ValueChanges } from '@quorate/runtime/internal';
+import { describeValue, exceedsAsJson, isDate, isError, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss, type Loss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
@@ -321,7 +321,7 @@ function refuseLoss(at: string, payload: unknown, changes: ValueChanges | undefi
     loss = findLoss(payload, changes);
   } catch (cause) {
     // Node 26 writes JSON of any depth, so this walk can be the first to run out of stack.
-    if (!(cause instanceof RangeError)) throw cause;
+    if (!isError(cause) || cause.name !== 'RangeError') throw cause;
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at} is nested too deeply; flatten it`, { cause });
   }
   if (loss !== undefined)
