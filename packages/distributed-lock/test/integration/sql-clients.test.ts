@@ -35,11 +35,7 @@ it.each([
     'mysql',
     (url: string) => my(createOldestPool({ uri: url }) as unknown as ReturnType<typeof createPool>),
   ],
-  [
-    'mysql2 3.27',
-    'mysql',
-    (url: string) => my(createNewestPool({ uri: url }) as unknown as ReturnType<typeof createPool>),
-  ],
+  ['mysql2 3.27', 'mysql', (url: string) => my(createNewestPool({ uri: url }))],
 ] as const)('locks work over %s', async (_, kind, connect) => {
   const database = await freshDatabase(kind);
   const { db, end } = connect(database.url);
