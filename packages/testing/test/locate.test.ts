@@ -44,6 +44,8 @@ test('moto is run by the Python of its own installation', () => {
 test('moto behind a shim is run by the Python that pyenv names, and counts as missing if it names none', () => {
   const at = machine('shims/python3', 'shims/moto_server', 'own/bin/python3', 'own/bin/moto_server');
   vi.stubEnv('PATH', at('shims'));
+  expect(descriptorOf('sqs').locate(), 'without pyenv').toBe(at('shims/python3'));
+  writeFileSync(at('shims/pyenv'), '#!/bin/sh\nexit 127\n', { mode: 0o755 });
   expect(descriptorOf('sqs').locate()).toBeUndefined();
   writeFileSync(at('shims/pyenv'), `#!/bin/sh\necho "${at('own/bin')}/$2"\n`, { mode: 0o755 });
   expect(descriptorOf('sqs').locate()).toBe(at('own/bin/python3'));

@@ -51,17 +51,23 @@ async function backedUp() {
 }
 
 /** Root may read every folder, so it acts as another user until the test ends. */
-function dropPrivileges(): void {
+function dropPrivileges(skip: (reason: string) => never): void {
   if (process.geteuid?.() !== 0) return;
   chmodSync(folder, 0o777);
-  process.seteuid?.(65_534);
+  try {
+    process.seteuid?.(65_534);
+  } catch (error) {
+    // Such as conda-forge's Node 20, which has a libuv of its own.
+    if (String(error).includes('seteuid() disabled')) skip('this build of Node cannot act as another user');
+    throw error;
+  }
   onTestFinished(() => process.seteuid?.(0));
 }
 
 it.skipIf(process.platform === 'win32')(
   'ignores an unreadable lost+found, but not an unreadable backup',
-  async () => {
-    dropPrivileges();
+  async ({ skip }) => {
+    dropPrivileges(skip);
     const [foreign, own] = [join(folder, 'lost+found'), join(folder, '2099-01-01T00.00.00.000Z')];
     mkdirSync(foreign, { mode: 0 });
     try {

@@ -36,6 +36,8 @@ export const sqs: ServiceDescriptor = {
 /** The shims of pyenv share a folder, but `python3` and `moto_server` there can belong to different installations. */
 function behindShim(program: string | undefined): string | undefined {
   if (program === undefined || basename(dirname(program)) !== 'shims') return program;
-  const { status, stdout } = spawnSync('pyenv', ['which', basename(program)], { encoding: 'utf8' });
+  const { error, status, stdout } = spawnSync('pyenv', ['which', basename(program)], { encoding: 'utf8' });
+  // Other version managers have such a folder too.
+  if (error !== undefined) return program;
   return status === 0 ? stdout.trim() : undefined;
 }
