@@ -1,8 +1,10 @@
 import fc from 'fast-check';
 import { parsePayload, stringifyPayload } from '@quorate/outbox/internal';
+import { systemRuntime } from '@quorate/runtime';
 import { expect, it, vi } from 'vitest';
 import { fromEnvelope, toEnvelope } from '../src/driver/envelope.js';
-import { checkDepth } from '../src/driver/payload-depth.js';
+import { readRecord, UNUSABLE_HEADER } from '../src/link/formats.js';
+import { checkDepth } from '../src/link/payload-depth.js';
 
 const number = fc.oneof(
   fc.bigInt().map(String),
@@ -36,11 +38,24 @@ it('has the text only where it is needed, and not for a payload that was changed
   expect(stringifyPayload({ ...parsePayload('[9007199254740993]'), payload: [1] })).toBe('[1]');
 });
 
-it('takes an envelope whose payload is nested too deeply for the message of a stranger', () => {
-  const text = `{"id":"1","key":"k","payload":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
-  expect(fromEnvelope(Buffer.from(text), 'orders').record).toMatchObject({
-    id: '',
-    payload: JSON.stringify(text),
+const DEEP = '['.repeat(100_000) + ']'.repeat(100_000);
+const DEEP_ENVELOPE = `{"id":"1","key":"k","payload":${DEEP}}`;
+// Up to Node 24, JSON.stringify runs out of stack.
+const writesAnyDepth = Number.parseInt(process.versions.node) >= 25;
+
+it('reads a deep envelope whole if Node can write its payload, and otherwise as the message of a stranger', () => {
+  expect(fromEnvelope(Buffer.from(DEEP_ENVELOPE), 'orders').record).toMatchObject(
+    writesAnyDepth
+      ? { id: '1', key: 'k', payload: DEEP }
+      : { id: '', payload: JSON.stringify(DEEP_ENVELOPE) },
+  );
+});
+
+it('gives the tables of a service no deep payload, and keeps its id and key if the envelope was read', () => {
+  const received = fromEnvelope(Buffer.from(DEEP_ENVELOPE), 'orders');
+  expect(readRecord(received, ['orders'], systemRuntime)).toMatchObject({
+    headers: { [UNUSABLE_HEADER]: expect.any(String) },
+    ...(writesAnyDepth && { id: '1', key: 'k', payload: JSON.stringify(DEEP) }),
   });
 });
 

@@ -1,9 +1,10 @@
 import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import type { Broker, DeadLetter } from '@quorate/brokers';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions, redacted } from '@quorate/runtime/internal';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './parts/causes.js';
 import { causeFilter, menuFilter, spellings } from './parts/filters.js';
+import { payloadText } from './parts/payload-text.js';
 import { traceIdOf } from './parts/trace-id.js';
 import { counted } from './parts/words.js';
 
@@ -288,7 +289,7 @@ function letterRow(group: string, { id, topic, key, reason, createdAt, payload }
   return {
     id: idOf(group, id),
     cells: { id, state: 'dead', group, topic, key, reason, published: new Date(createdAt) },
-    detail: JSON.stringify(redacted(payload), null, 2),
+    detail: payloadText(payload),
     alert: true,
     actions: ['redrive'],
   };

@@ -32,6 +32,7 @@ import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './part
 import { pageFromStart } from './panel.js';
 import { ABOUT_WAITING } from './parts/queue-report.js';
 import { mapInTurns } from './parts/turns.js';
+import { payloadText } from './parts/payload-text.js';
 import { traceIdOf } from './parts/trace-id.js';
 import { counted } from './parts/words.js';
 import { RecentFailures } from './parts/recent-failures.js';
@@ -371,7 +372,7 @@ function rowOf({ id, state, topic, key, attempts, reason, createdAt, payload, he
     },
     detail: [
       ...(reason === undefined ? [] : [reason, '']),
-      JSON.stringify(redacted(payload), null, 2),
+      payloadText(payload),
       '',
       JSON.stringify(redacted(headers), null, 2),
     ].join('\n'),

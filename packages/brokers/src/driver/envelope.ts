@@ -1,6 +1,5 @@
 import { payloadIn, stringifyPayload, stringsOf } from '@quorate/outbox/internal';
 import type { BrokerRecord } from '../contract.js';
-import { checkDepth } from './payload-depth.js';
 
 /** Has the value `cloudevents` if the payload is a whole CloudEvent, which needs no envelope. */
 export const FORMAT_HEADER = 'quorate-format';
@@ -30,7 +29,7 @@ export function fromEnvelope(bytes: Uint8Array, topic: string): Received {
     const received = readEnvelope(text, topic);
     if (received !== undefined) return received;
   } catch {
-    // No JSON, or a payload that is nested too deeply to be stored.
+    // No JSON, or a payload that is nested too deeply to be written again.
   }
   return { record: foreignRecord(text, topic), foreignBody: { text } };
 }
@@ -61,7 +60,6 @@ function readEnvelope(text: string, topic: string): Received | undefined {
 /** The payload with all digits of its numbers. Searching the envelope for it is slow, and only needed if parsing has changed it. */
 function payloadText(envelope: string, payload: unknown): string {
   const json = JSON.stringify(payload ?? null);
-  checkDepth(json);
   const end = `,"payload":${json}}`;
   return envelope.includes(end, envelope.length - end.length)
     ? json

@@ -13,7 +13,7 @@ import {
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
 import { CLOUD_EVENT_TYPE, FORMAT_HEADER, type Received } from '../driver/envelope.js';
-import { checkDepth } from '../driver/payload-depth.js';
+import { checkDepth } from './payload-depth.js';
 import { type AnyMessage, SOURCE_HEADER } from './routes.js';
 
 /** Says why no subscriber can use a message. Its payload is then the text that came. */

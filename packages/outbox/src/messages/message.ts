@@ -8,9 +8,10 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue, exceedsAsJson, isDate, isError, type ValueChanges } from '@quorate/runtime/internal';
+import { describeValue, exceedsAsJson, isDate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
-import { type AsJson, findLoss, type Loss, pathOfBigint } from './json-values.js';
+import { unlessTooDeep } from './deep-values.js';
+import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */
@@ -316,14 +317,11 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
 }
 
 function refuseLoss(at: string, payload: unknown, changes: ValueChanges | undefined): void {
-  let loss: Loss | undefined;
-  try {
-    loss = findLoss(payload, changes);
-  } catch (cause) {
-    // Node 26 writes JSON of any depth, so this walk can be the first to run out of stack.
-    if (!isError(cause) || cause.name !== 'RangeError') throw cause;
-    throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at} is nested too deeply; flatten it`, { cause });
-  }
+  // Node 26 writes JSON of any depth, so this walk can be the first to run out of stack.
+  const loss = unlessTooDeep(
+    () => findLoss(payload, changes),
+    () => ({ path: '', problem: 'is nested too deeply; flatten it' }),
+  );
   if (loss !== undefined)
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}${loss.path} ${loss.problem}`);
 }

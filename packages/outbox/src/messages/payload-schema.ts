@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import { validate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
+import { unlessTooDeep } from './deep-values.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
 export interface PayloadSchema<Output = unknown> {
@@ -87,7 +88,11 @@ export async function checkPayload(
       'SCHEMA_VIOLATION',
       `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${given.problem}`,
     );
-  const received = isDeepStrictEqual(sent, payload) ? undefined : await readPayload(schema, sent);
+  const isUnchanged = unlessTooDeep(
+    () => isDeepStrictEqual(sent, payload),
+    () => false,
+  );
+  const received = isUnchanged ? undefined : await readPayload(schema, sent);
   if (received?.problem !== undefined)
     throw new InvalidMessageError(
       'SCHEMA_VIOLATION',
@@ -110,8 +115,14 @@ export async function readPayload(schema: PayloadSchema, payload: unknown): Retu
   const paths = checked.issues.map(({ path = [] }) =>
     path.map((step) => String(typeof step === 'object' ? step.key : step)),
   );
-  const revived = withDates(payload, paths);
-  return isDeepStrictEqual(revived, payload) ? checked : validate(schema, revived);
+  const revived = unlessTooDeep(
+    () => {
+      const copy = withDates(payload, paths);
+      return isDeepStrictEqual(copy, payload) ? undefined : copy;
+    },
+    () => undefined,
+  );
+  return revived === undefined ? checked : validate(schema, revived);
 }
 
 /** A copy with dates for the texts that JSON makes of them, at the paths and below them. */
