@@ -66,6 +66,8 @@ if (role === 'producer') {
     db,
     // Refusals are part of the test; other failures are printed above.
     onError: () => {},
+    // Otherwise a message that three of the random kills hit becomes a dead letter, and its key waits for an operator.
+    maxAttempts: Infinity,
     batchSize: 20,
     maxInFlight: 60,
     backoff: { minMs: 1, maxMs: 50 },

@@ -13,7 +13,7 @@ async function play(store: keyof typeof SERVERS, seed: number, kit?: Kit): Promi
 }
 
 it.each([
-  ['nothing is cancelled by nobody', 'sqlite', 13],
+  ['nothing is cancelled by nobody', 'sqlite', 122],
   ['a sound database loses no history', 'sqlite', 8],
   ['nothing runs before its time', 'sqlite', 10],
   ['a task that kills its process fails', 'sqlite', 21],
@@ -23,4 +23,9 @@ it.each([
 ] as const)('%s: on %s with seed %i', async (rule, store, seed) => {
   expect((await play(store, seed, faulty)).broken).toContain(rule);
   expect((await play(store, seed)).story).toBe('');
+});
+
+// Whether this seed finds the fault of 1.2.0 depends on the version of Node.
+it('the race with seed 13 breaks no rule', async () => {
+  expect((await play('sqlite', 13)).story).toBe('');
 });
