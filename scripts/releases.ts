@@ -13,6 +13,7 @@ const RELEASES = [
   { format: 8, version: '1.3.0', commit: 'efd88356' },
   { format: 9, version: '1.4.0', commit: '6f7dcdcf' },
   { format: 10, version: '1.5.0', commit: '4d36b3a9' },
+  { format: 11, version: '1.6.0', commit: '980496d3' },
 ];
 
 /** The commit of the version that users have. */

@@ -7,7 +7,7 @@ import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { createKvClient, type KvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { decodeDecision, encodeDecision } from '../src/core/decision-format.js';
 import { decisionRules } from './decisions-suite.js';

@@ -1,6 +1,6 @@
 import { createLogTransactions, type LogTransactions } from '@quorate/atomic-commit/ordered-log';
 import { deferred } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { decodeIntention, decodeState, encodeIntention, encodeState } from '../src/core/log-format.js';
 import { type Intention, LogState } from '../src/core/log-state.js';

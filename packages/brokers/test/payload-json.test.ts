@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parsePayload, stringifyPayload } from '@quorate/outbox/internal';
 import { systemRuntime } from '@quorate/runtime';
 import { expect, it, vi } from 'vitest';

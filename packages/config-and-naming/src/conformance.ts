@@ -1,7 +1,6 @@
 import { strict as assert } from 'node:assert';
 import type { Backend, WatchEvent } from '@quorate/config-and-naming';
-import type { Runtime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames, type Runtime } from '@quorate/runtime';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {
@@ -250,13 +249,13 @@ async function putMany(backend: Backend, prefix: string): Promise<void> {
  * word for word.
  */
 export function backendConformance(options: ConformanceOptions): void {
-  reportUnknownOptions('backendConformance', options, [
-    'name',
-    'setup',
-    'runner',
-    'beyondHistory',
-    'restorable',
-  ]);
+  optionNames('backendConformance', options, {
+    name: true,
+    setup: true,
+    runner: true,
+    beyondHistory: true,
+    restorable: true,
+  });
   const { name, runner, setup, beyondHistory = 1_100 } = options;
   const all = {
     ...checks,

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { ConfigMachine } from '@quorate/config-and-naming/replicated-log';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { type ConfigCommand, decodeCommand, encode } from '../src/core/log-format.js';
 

@@ -1,6 +1,6 @@
 import type { MessageCodec } from '@quorate/replicated-log';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { strict as assert } from 'node:assert';
 
 const RUNS = 1_000;

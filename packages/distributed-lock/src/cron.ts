@@ -10,11 +10,12 @@ import {
   type ErrorReportOptions,
   InvalidOptionError,
   numberOption,
+  optionNames,
   QuorateError,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
+import { settleWithin } from '@quorate/runtime/internal';
 import { finishTicks, jobsOf } from './ticks.js';
 
 /** Options of {@link once}. */
@@ -48,7 +49,7 @@ export async function once<T>(
   work: Work<Lease, T>,
   given: OnceOptions = {},
 ): Promise<T | undefined> {
-  reportUnknownOptions('once', given, ['atLeastMs', 'leaseMs']);
+  optionNames('once', given, { atLeastMs: true, leaseMs: true });
   const { atLeastMs = DEFAULT_AT_LEAST_MS, ...options } = given;
   const { running, skipsTicks, stopped } = jobsOf(locks);
   if (skipsTicks === true || stopped !== undefined) return undefined;
@@ -85,7 +86,7 @@ export interface StopJobsOptions extends ErrorReportOptions {
  * in the cause: give it more time, or let it do less at a tick. Idempotent.
  */
 export async function stopJobs(locks: Locks, options: StopJobsOptions = {}): Promise<void> {
-  reportUnknownOptions('stopJobs', options, ['drainMs', 'runtime', 'onError', 'logger']);
+  optionNames('stopJobs', options, { drainMs: true, runtime: true, onError: true, logger: true });
   const { runtime = systemRuntime } = options;
   const drainMs = numberOption('drainMs', options.drainMs ?? 5_000);
   const report = errorReporter(runtime, options);

@@ -4,9 +4,9 @@ import {
   InvalidOptionError,
   linkSignals,
   numberOption,
+  optionNames,
   sleep,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Shared } from './backend-call.js';
 import type { LockStatus } from './contract.js';
 import { LockClosedError, LockUnsupportedError } from './errors.js';
@@ -125,7 +125,7 @@ export function createElection(
   async function* observe(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Leader | undefined> {
-    reportUnknownOptions('Election.observe', options, ['signal']);
+    optionNames('Election.observe', options, { signal: true });
     const { signal } = options;
     if (backend.inspect === undefined)
       throw new LockUnsupportedError(backend.name, 'inspect, so that nobody can observe');
@@ -157,7 +157,7 @@ export function createElection(
       return stand(acquire);
     },
     async lead(work, options = {}) {
-      reportUnknownOptions('Election.lead', options, ['signal']);
+      optionNames('Election.lead', options, { signal: true });
       functionOption('work', work);
       assertIdle();
       leading = new AbortController();

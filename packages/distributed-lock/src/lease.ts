@@ -1,5 +1,5 @@
-import { InvalidOptionError, type Timer, validUntilMs } from '@quorate/runtime';
-import { describeValue, reportUnknownOptions, SerialQueue } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames, type Timer, validUntilMs } from '@quorate/runtime';
+import { describeValue, SerialQueue } from '@quorate/runtime/internal';
 import { acquire, type Granted, type WaitOptions } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
@@ -184,7 +184,7 @@ export class LockLease implements ReadWriteLease {
     const { backend, settings } = this.#shared;
     if (!backend.capabilities.upgrade)
       throw new LockUnsupportedError(backend.name, 'upgrade (capabilities.upgrade is false)');
-    reportUnknownOptions('ReadWriteLease.upgrade', options, ['waitMs', 'signal']);
+    optionNames('ReadWriteLease.upgrade', options, { waitMs: true, signal: true });
     await this.#convert('exclusive', acquireOptions(backend, settings, options));
   }
 

@@ -6,8 +6,8 @@ import type {
   LockCapabilities,
 } from '@quorate/distributed-lock';
 import { LockClosedError } from '@quorate/distributed-lock';
-import { type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
-import { Deadlines, reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames, type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import { claimKey, LockTable } from './core/lock-table.js';
 
 /** Capabilities of locks in memory, for the clients of one space. */
@@ -32,7 +32,7 @@ export interface MemoryLockSpace {
 
 /** A new space of locks, inside this process. */
 export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): MemoryLockSpace {
-  reportUnknownOptions('memoryLockSpace', options, ['runtime']);
+  optionNames('memoryLockSpace', options, { runtime: true });
   const { runtime = systemRuntime } = options;
   const table = new LockTable();
   const watches = new Map<string, ClaimWatch>();
@@ -102,6 +102,6 @@ export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): M
 
 /** A backend of a space of its own: mutual exclusion among the callers of one `createLocks`, in this process. */
 export function memoryBackend(options: { readonly runtime?: Runtime } = {}): LockBackend {
-  reportUnknownOptions('memoryBackend', options, ['runtime']);
+  optionNames('memoryBackend', options, { runtime: true });
   return memoryLockSpace(options).backend();
 }

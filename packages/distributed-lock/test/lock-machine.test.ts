@@ -1,7 +1,7 @@
 import type { ClaimRequest } from '@quorate/distributed-lock';
 import { LockMachine } from '@quorate/distributed-lock/replicated-log';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';

@@ -1,4 +1,4 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { type Check, CheckContext, type ConformancePlace } from './conformance/harness.js';
 import { snapshotChecks } from './conformance/snapshots.js';
 import { writeChecks } from './conformance/writes.js';
@@ -31,7 +31,7 @@ export interface ConformanceOptions {
  * contract of `LogStorage`, word for word.
  */
 export function conformance(options: ConformanceOptions): void {
-  reportUnknownOptions('conformance', options, ['name', 'setup', 'runner', 'crashImpossible']);
+  optionNames('conformance', options, { name: true, setup: true, runner: true, crashImpossible: true });
   const { name, runner, crashImpossible } = options;
   runner.describe(`${name}: conformance of a log storage`, () => {
     for (const check of [...writeChecks, ...snapshotChecks]) {

@@ -1,5 +1,5 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import { shareIdentity } from '@quorate/runtime/internal';
 import type {
   Entry,
   Index,
@@ -104,7 +104,7 @@ export interface MemoryLogOptions {
  * queue.
  */
 export function createMemoryLog(options: MemoryLogOptions = {}): LogStorage {
-  reportUnknownOptions('createMemoryLog', options, ['medium']);
+  optionNames('createMemoryLog', options, { medium: true });
   const { medium = createMemoryMedium() } = options;
   if (!(medium instanceof Medium)) {
     throw new InvalidOptionError('medium', medium, 'what createMemoryMedium() returns');
@@ -175,7 +175,7 @@ class MemoryLog implements LogStorage {
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<StagedSnapshot> {
-    reportUnknownOptions('LogStorage.stageSnapshot', options, ['signal']);
+    optionNames('LogStorage.stageSnapshot', options, { signal: true });
     const { signal } = options;
     this.#lifecycle.check();
     checkMeta(meta);

@@ -7,6 +7,7 @@ import {
   identifierOption,
   linkSignals,
   numberOption,
+  optionNames,
   retry,
   type Runtime,
   systemRuntime,
@@ -17,7 +18,6 @@ import {
   drainOption,
   HealthTracker,
   type Loop,
-  reportUnknownOptions,
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -91,14 +91,14 @@ const SNAPSHOTS_PER_EPOCH = 2 ** 20;
  * is closed. If the database no longer has what it had committed, as after a failover to a replica that lagged, the log stops.
  */
 export function createSqlLog(options: SqlLogOptions): LogStorage {
-  reportUnknownOptions('createSqlLog', options, [
-    'database',
-    'name',
-    'timeoutMs',
-    'runtime',
-    'onError',
-    'logger',
-  ]);
+  optionNames('createSqlLog', options, {
+    database: true,
+    name: true,
+    timeoutMs: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
   return new SqlLog(options);
 }
 
@@ -239,7 +239,7 @@ class SqlLog implements LogStorage {
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<StagedSnapshot> {
-    reportUnknownOptions('LogStorage.stageSnapshot', options, ['signal']);
+    optionNames('LogStorage.stageSnapshot', options, { signal: true });
     const { signal } = options;
     const { epoch } = this.#opened();
     checkMeta(meta);
@@ -437,7 +437,7 @@ class SqlLog implements LogStorage {
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('LogStorage.close', options, ['drainMs']);
+    optionNames('LogStorage.close', options, { drainMs: true });
     const { drainMs } = options;
     const limitMs = drainOption(drainMs) + CLOSE_GRACE_MS;
     return this.#lifecycle.close(async () => {

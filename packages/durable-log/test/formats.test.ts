@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createSimDisk } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { encodeRecord, type RecordContent, recordBytes, scanRecord } from '../src/core/record.js';

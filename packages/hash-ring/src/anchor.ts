@@ -1,4 +1,4 @@
-import { integerOption } from '@quorate/runtime';
+import { integerOption, optionNames } from '@quorate/runtime';
 import type { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -18,7 +18,6 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { AnchorBuckets } from './core/anchor-buckets.js';
 
 /** Options of {@link createAnchor}. */
@@ -113,7 +112,7 @@ export class Anchor extends TokenPlacement {
  * nodes than `capacity` throw `PLACEMENT_TOO_LARGE`, now and later.
  */
 export function createAnchor(nodes: Iterable<string | NodeSpec> = [], options: AnchorOptions = {}): Anchor {
-  reportUnknownOptions('createAnchor', options, ['capacity', 'hash', 'seed', 'epoch']);
+  optionNames('createAnchor', options, { capacity: true, hash: true, seed: true, epoch: true });
   const members = resolveNodes(nodes, 'equal');
   const capacity = integerOption(
     'capacity',

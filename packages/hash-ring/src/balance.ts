@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import { forEachRange, requireRanges } from './plan.js';
 import { type Key, type Placement, type RangedPlacement, type ReplicaOptions, TOKENS } from './placement.js';
 
@@ -36,7 +35,7 @@ export interface BalanceOptions extends ReplicaOptions {
 
 /** The exact balance of a placement with ranges: the share of the tokens that each node has. */
 export function balance(placement: RangedPlacement, options: BalanceOptions = {}): Balance {
-  reportUnknownOptions('balance', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  optionNames('balance', options, { replicas: true, distinctZones: true, distinctRacks: true });
   const { replicas: given, ...spread } = options;
   const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('placement', placement);
@@ -52,7 +51,7 @@ export function balance(placement: RangedPlacement, options: BalanceOptions = {}
 
 /** The balance of a placement of any strategy over given keys. */
 export function balanceOf(placement: Placement, keys: Iterable<Key>, options: BalanceOptions = {}): Balance {
-  reportUnknownOptions('balanceOf', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  optionNames('balanceOf', options, { replicas: true, distinctZones: true, distinctRacks: true });
   const { replicas: given, ...spread } = options;
   const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   const loads = new Map<string, number>();

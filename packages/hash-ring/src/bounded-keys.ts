@@ -1,5 +1,4 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import { KeyStack } from './core/key-stack.js';
 import { boundOf, loadFactorOption, totalWeight } from './partitioned.js';
 import type { Placement, PlacementNode } from '@quorate/hash-ring';
@@ -213,7 +212,7 @@ export class BoundedKeys {
 
 /** Bounded loads over the nodes of a placement of any strategy. */
 export function createBoundedKeys(placement: Placement, options: BoundedKeysOptions = {}): BoundedKeys {
-  reportUnknownOptions('createBoundedKeys', options, ['loadFactor']);
+  optionNames('createBoundedKeys', options, { loadFactor: true });
   return new BoundedKeys(placement, loadFactorOption(options.loadFactor));
 }
 

@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import type { Key, Placement } from './placement.js';
 
 /** Options of {@link cacheHotKeys}. */
@@ -22,7 +21,7 @@ export function cacheHotKeys(
   placement: Placement,
   options: HotKeyOptions = {},
 ): (key: Key) => string | undefined {
-  reportUnknownOptions('cacheHotKeys', options, ['maxKeys']);
+  optionNames('cacheHotKeys', options, { maxKeys: true });
   // Uses two generations instead of a list by age: a key found in the older one moves to the newer one, and the older
   // one is dropped when the newer one is full.
   const half = Math.ceil(integerOption('maxKeys', options.maxKeys ?? 8192, { min: 2 }) / 2);

@@ -16,7 +16,7 @@ import {
   resolveOptions,
 } from '@quorate/hash-ring/internal';
 import type { ByteWriter } from '@quorate/runtime/bytes';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 
 /** Options of {@link createJump}. */
 export type JumpOptions = PlacementOptions;
@@ -128,7 +128,7 @@ export class Jump extends TokenPlacement {
 
 /** Jump consistent hash over these nodes, which get their buckets by ascending id. Refuses weights other than 1. */
 export function createJump(nodes: Iterable<string | NodeSpec> = [], options: JumpOptions = {}): Jump {
-  reportUnknownOptions('createJump', options, ['hash', 'seed', 'epoch']);
+  optionNames('createJump', options, { hash: true, seed: true, epoch: true });
   const members = resolveNodes(nodes, 'equal');
   return new Jump({ ...resolveOptions(options), nodes: members }, members);
 }

@@ -1,4 +1,4 @@
-import { choiceOption } from '@quorate/runtime';
+import { choiceOption, optionNames } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -25,7 +25,6 @@ import {
   slotAt,
   walkSlots,
 } from '@quorate/hash-ring/internal';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** The client whose points a {@link Ketama} computes. */
 export type KetamaClient = 'libketama' | 'libmemcached';
@@ -119,7 +118,7 @@ export class Ketama extends TokenPlacement implements RangedPlacement {
  * `10.0.1.1:11211`, and `weight` its memory, in any unit.
  */
 export function createKetama(nodes: Iterable<string | NodeSpec> = [], options: KetamaOptions = {}): Ketama {
-  reportUnknownOptions('createKetama', options, ['client', 'epoch']);
+  optionNames('createKetama', options, { client: true, epoch: true });
   const { epoch } = resolveOptions(options);
   const client = choiceOption('client', options.client ?? 'libketama', CLIENTS);
   return new Ketama({ nodes: resolveNodes(nodes, 'any'), hash: md5, seed: 0, epoch }, client);

@@ -1,4 +1,4 @@
-import { InvalidOptionError, integerOption } from '@quorate/runtime';
+import { InvalidOptionError, integerOption, optionNames } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -20,7 +20,6 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link createMaglev}. */
 export interface MaglevOptions extends PlacementOptions {
@@ -112,7 +111,7 @@ export class Maglev extends TokenPlacement implements RangedPlacement {
 
 /** Maglev hashing over these nodes. */
 export function createMaglev(nodes: Iterable<string | NodeSpec> = [], options: MaglevOptions = {}): Maglev {
-  reportUnknownOptions('createMaglev', options, ['tableSize', 'hash', 'seed', 'epoch']);
+  optionNames('createMaglev', options, { tableSize: true, hash: true, seed: true, epoch: true });
   return new Maglev(
     { ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') },
     options.tableSize ?? DEFAULT_TABLE_SIZE,

@@ -5,11 +5,11 @@ import {
   integerOption,
   linkSignals,
   numberOption,
+  optionNames,
   type Runtime,
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { Damper, type Settled } from './core/damping.js';
 import { resolveNodes } from './core/members.js';
 import { followPeers, type PeerSource } from './peers.js';
@@ -216,7 +216,7 @@ export class Membership<P extends Placement> implements Disposable {
     lists: AsyncIterable<Iterable<string | NodeSpec>>,
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<void> {
-    reportUnknownOptions('Membership.followLists', options, ['signal']);
+    optionNames('Membership.followLists', options, { signal: true });
     const iterator = lists[Symbol.asyncIterator]();
     const linked = linkSignals(options.signal, this.#closed.signal);
     try {
@@ -356,15 +356,15 @@ export function createMembership<P extends Placement>(
   placement: P,
   options: MembershipOptions = {},
 ): Membership<P> {
-  reportUnknownOptions('createMembership', options, [
-    'joinAfterMs',
-    'leaveAfterMs',
-    'batchMs',
-    'halfLifeMs',
-    'suppressAbove',
-    'reuseBelow',
-    'runtime',
-  ]);
+  optionNames('createMembership', options, {
+    joinAfterMs: true,
+    leaveAfterMs: true,
+    batchMs: true,
+    halfLifeMs: true,
+    suppressAbove: true,
+    reuseBelow: true,
+    runtime: true,
+  });
   return new Membership(placement, options);
 }
 

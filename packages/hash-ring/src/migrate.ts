@@ -1,5 +1,12 @@
-import { abortable, functionOption, integerOption, linkSignals, QuorateError } from '@quorate/runtime';
-import { describeValue, reportUnknownOptions } from '@quorate/runtime/internal';
+import {
+  abortable,
+  functionOption,
+  integerOption,
+  linkSignals,
+  optionNames,
+  QuorateError,
+} from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { decodeCheckpoint, encodeCheckpoint } from './core/checkpoint.js';
 import type { Move, MovementPlan } from './plan.js';
 
@@ -98,7 +105,7 @@ export async function migrate(
   mover: Mover,
   options: MigrateOptions = {},
 ): Promise<MigrationReport> {
-  reportUnknownOptions('migrate', options, ['concurrency', 'signal', 'onProgress', 'checkpoint']);
+  optionNames('migrate', options, { concurrency: true, signal: true, onProgress: true, checkpoint: true });
   functionOption('mover', mover);
   const concurrency = integerOption('concurrency', options.concurrency ?? 4, { min: 1 });
   const { signal, onProgress, checkpoint } = options;

@@ -1,5 +1,5 @@
-import { integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
-import { describeValue, reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   type Key,
@@ -108,7 +108,7 @@ export class Partitioned extends TokenPlacement implements RangedPlacement {
 
 /** Cuts the tokens into partitions and places them by `inner`, whose own ranges, if any, are not used. */
 export function createPartitioned(inner: Placement, options: PartitionedOptions = {}): Partitioned {
-  reportUnknownOptions('createPartitioned', options, ['partitions', 'loadFactor']);
+  optionNames('createPartitioned', options, { partitions: true, loadFactor: true });
   const partitions = integerOption('partitions', options.partitions ?? DEFAULT_PARTITIONS, {
     min: 1,
     max: MAX_PARTITIONS,

@@ -1,5 +1,4 @@
-import { InvalidOptionError, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, integerOption, optionNames } from '@quorate/runtime';
 import { checksumOf } from './core/plan-checksum.js';
 import { IncompatiblePlacementsError } from './errors.js';
 import { type RangedPlacement, type ReplicaOptions, type TokenRange, TOKENS } from './placement.js';
@@ -80,7 +79,12 @@ export function plan(
   after: RangedPlacement,
   options: PlanOptions = {},
 ): MovementPlan {
-  reportUnknownOptions('plan', options, ['replicas', 'unavailable', 'distinctZones', 'distinctRacks']);
+  optionNames('plan', options, {
+    replicas: true,
+    unavailable: true,
+    distinctZones: true,
+    distinctRacks: true,
+  });
   const { replicas: given, unavailable: down, ...spread } = options;
   const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('before', before);
@@ -147,7 +151,7 @@ export function ownedRanges(
   node: string,
   options: Omit<PlanOptions, 'unavailable'> = {},
 ): TokenRange[] {
-  reportUnknownOptions('ownedRanges', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  optionNames('ownedRanges', options, { replicas: true, distinctZones: true, distinctRacks: true });
   const { replicas: given, ...spread } = options;
   const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('placement', placement);

@@ -16,7 +16,7 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 
 /** Options of {@link createRendezvous}. */
 export type RendezvousOptions = PlacementOptions;
@@ -90,7 +90,7 @@ export function createRendezvous(
   nodes: Iterable<string | NodeSpec> = [],
   options: RendezvousOptions = {},
 ): Rendezvous {
-  reportUnknownOptions('createRendezvous', options, ['hash', 'seed', 'epoch']);
+  optionNames('createRendezvous', options, { hash: true, seed: true, epoch: true });
   return new Rendezvous({ ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') });
 }
 

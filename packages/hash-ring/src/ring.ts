@@ -1,6 +1,5 @@
-import { integerOption } from '@quorate/runtime';
+import { integerOption, optionNames } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type PlacementOptions, resolveOptions, TokenPlacement } from './core/token-placement.js';
 import type { HashFunction } from './core/hash-function.js';
 import { hashKey } from './core/hash.js';
@@ -141,7 +140,7 @@ export class Ring extends TokenPlacement implements RangedPlacement {
  * `PLACEMENT_TOO_LARGE`, before anything is allocated, for more than 4 million points.
  */
 export function createRing(nodes: Iterable<string | NodeSpec> = [], options: RingOptions = {}): Ring {
-  reportUnknownOptions('createRing', options, ['pointsPerWeight', 'hash', 'seed', 'epoch']);
+  optionNames('createRing', options, { pointsPerWeight: true, hash: true, seed: true, epoch: true });
   const pointsPerWeight = integerOption(
     'pointsPerWeight',
     options.pointsPerWeight ?? DEFAULT_POINTS_PER_WEIGHT,

@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import { balance } from './balance.js';
 import { forEachRange, type MovementPlan, requireRanges } from './plan.js';
 import { type RangedPlacement, type TokenRange, TOKENS } from './placement.js';
@@ -32,7 +31,7 @@ const MAX_LEGEND = 24;
  * clockwise. Beyond 2048 ranges the circle is sampled. Ids are escaped; the text has no scripts and no links.
  */
 export function renderSvg(placement: RangedPlacement, options: SvgOptions = {}): string {
-  reportUnknownOptions('renderSvg', options, ['sizePx', 'title', 'plan', 'colourOrder']);
+  optionNames('renderSvg', options, { sizePx: true, title: true, plan: true, colourOrder: true });
   requireRanges('placement', placement);
   const size = integerOption('sizePx', options.sizePx ?? 480, { min: 200, max: 4000 });
   const ids = new Set([...(options.colourOrder ?? []), ...placement.nodes.map(({ id }) => id)]);

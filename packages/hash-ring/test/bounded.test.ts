@@ -11,7 +11,7 @@ import { createJump } from '@quorate/hash-ring/jump';
 import { createRendezvous } from '@quorate/hash-ring/rendezvous';
 import { InvalidOptionError } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 const weights = fc.array(fc.constantFrom<number>(0, 0.5, 1, 1, 1, 2, 3.7), { minLength: 1, maxLength: 8 });

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { fnv1a, type HashFunction, md5, murmur3, xxh32 } from '@quorate/hash-ring';
 import { md5Words, mix32 } from '@quorate/hash-ring/internal';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);

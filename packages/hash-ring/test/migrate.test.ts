@@ -11,7 +11,7 @@ import {
 import { InvalidOptionError, sleep } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 const ring = createRing(['a', 'b', 'c', 'd'], { pointsPerWeight: 10 });

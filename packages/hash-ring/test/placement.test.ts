@@ -2,7 +2,7 @@
 import { DuplicateNodeError, type NodeSpec, UnknownNodeError } from '@quorate/hash-ring';
 import { InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KEYS, strategies } from './strategies.js';
 

@@ -11,7 +11,7 @@ import { createPartitioned } from '@quorate/hash-ring/bounded';
 import { createMaglev } from '@quorate/hash-ring/maglev';
 import { createRendezvous } from '@quorate/hash-ring/rendezvous';
 import { InvalidOptionError } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { strategies } from './strategies.js';
 

@@ -10,7 +10,7 @@ import {
   TOKENS,
 } from '@quorate/hash-ring';
 import { InvalidOptionError } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KEYS } from './strategies.js';
 

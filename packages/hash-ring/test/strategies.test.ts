@@ -13,7 +13,7 @@ import { createKetama } from '@quorate/hash-ring/ketama';
 import { createMaglev } from '@quorate/hash-ring/maglev';
 import { createRendezvous } from '@quorate/hash-ring/rendezvous';
 import { InvalidOptionError } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 const MANY = Array.from({ length: 50_000 }, (_, i) => `key/${String(i)}`);

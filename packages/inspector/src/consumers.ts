@@ -1,8 +1,7 @@
 import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
 import { type Broker, type ReceivedMessage, type Subscription, UnusableMessageError } from '@quorate/brokers';
-import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, InvalidOptionError, optionNames, systemRuntime } from '@quorate/runtime';
 import { askAll } from './parts/sources.js';
 
 /** A panel, and the way to subscribe so that it sees the messages. */
@@ -58,7 +57,7 @@ export function consumerPanel<T extends object>(
   broker: Pick<Broker<T>, 'subscribe'>,
   panelOptions: ConsumerPanelOptions = {},
 ): ConsumerPanel<T> {
-  reportUnknownOptions('consumerPanel', panelOptions, ['backlog', 'timeoutMs', 'runtime']);
+  optionNames('consumerPanel', panelOptions, { backlog: true, timeoutMs: true, runtime: true });
   const { backlog, runtime = systemRuntime } = panelOptions;
   const groups = new Map<string, Group>();
   const sightings = new Map<string, Sighting>();

@@ -6,9 +6,8 @@ import {
   type Sources,
   type Tone,
 } from '@quorate/inspector';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SyncHealth } from '@quorate/table-sync';
-import { describeError } from '@quorate/runtime';
+import { describeError, optionNames } from '@quorate/runtime';
 import { askAll, byId } from './parts/sources.js';
 
 const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'busy', waiting: 'warning' };
@@ -18,7 +17,7 @@ const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'bus
  * the lag. It takes the `health` of `startSync`, `followPostgres` or `pgChanges`: `copyPanel({ shop: () => sync.health() })`.
  */
 export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = {}): Panel {
-  reportUnknownOptions('copyPanel', options, ['timeoutMs', 'runtime']);
+  optionNames('copyPanel', options, { timeoutMs: true, runtime: true });
   return listPanel({
     name: 'Copies',
     columns: [

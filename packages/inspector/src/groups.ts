@@ -1,7 +1,6 @@
 import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import type { Broker, DeadLetter } from '@quorate/brokers';
-import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, describeError, errorCode, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { causeOf, groupByCause } from './parts/causes.js';
 import { causeFilter, menuFilter, spellings } from './parts/filters.js';
 import { payloadText } from './parts/payload-text.js';
@@ -46,7 +45,7 @@ const MAX_LETTERS = 1_000;
  * ends a group's interest in its topics, and drops what waits for it.
  */
 export function groupPanel(broker: GroupSource, options: GroupPanelOptions = {}): Panel {
-  reportUnknownOptions('groupPanel', options, ['groups']);
+  optionNames('groupPanel', options, { groups: true });
   async function known(): Promise<readonly ConsumerGroup[]> {
     const all = options.groups ?? (await broker.groups?.()) ?? [];
     // The dead letters of a group wait in a group of their own.

@@ -1,6 +1,6 @@
 import { type LockEvent, lockEvents, type Locks } from '@quorate/distributed-lock';
 import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { askAll, byId } from './parts/sources.js';
 
 /** Options of {@link lockPanel}. */
@@ -20,7 +20,7 @@ const MAX_KEYS = 50;
  * any other lock by its whole key.
  */
 export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptions = {}): Panel {
-  reportUnknownOptions('lockPanel', options, ['keys', 'discover', 'timeoutMs', 'runtime']);
+  optionNames('lockPanel', options, { keys: true, discover: true, timeoutMs: true, runtime: true });
   const { keys = [] } = options;
   const held = new Map<string, string>();
   const claimOf = ({ key, owner }: LockEvent): string => `${owner} ${key}`;

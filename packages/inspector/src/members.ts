@@ -1,8 +1,7 @@
 import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources } from '@quorate/inspector';
 import type { CoreStatus, NodeStatus } from '@quorate/replicated-log';
-import { describeError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, optionNames } from '@quorate/runtime';
 import { askAll, byId } from './parts/sources.js';
 
 /**
@@ -10,7 +9,7 @@ import { askAll, byId } from './parts/sources.js';
  * term shows elections, and `eventFeed` lists each of them. `membersPanel({ a: () => node.status() })`.
  */
 export function membersPanel(members: Sources<CoreStatus & NodeStatus>, options: SourceOptions = {}): Panel {
-  reportUnknownOptions('membersPanel', options, ['timeoutMs', 'runtime']);
+  optionNames('membersPanel', options, { timeoutMs: true, runtime: true });
   return listPanel({
     name: 'Members',
     columns: ['member', 'role', 'term', 'leader', 'last', 'commit', 'applied', 'behind', 'trouble'],

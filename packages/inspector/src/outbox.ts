@@ -25,8 +25,8 @@ import {
   topicAdmin,
 } from '@quorate/outbox';
 import { adminStoreOf, discardOne, hasKey } from '@quorate/outbox/internal';
-import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { redacted, reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { redacted } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './parts/causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './parts/filters.js';
 import { pageFromStart } from './panel.js';
@@ -84,7 +84,7 @@ const TAB_OF_COUNT: Readonly<Record<string, (typeof TABS)[number]>> = {
  * `outbox.remove`) removes a message that has not started.
  */
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
-  reportUnknownOptions('outboxPanel', options, ['runtime']);
+  optionNames('outboxPanel', options, { runtime: true });
   const { runtime = systemRuntime } = options;
   const status = async (): Promise<OutboxStatus> => adminStoreOf(db).status();
   const failures = new RecentFailures();

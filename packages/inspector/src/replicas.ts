@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources } from '@quorate/inspector';
 import type { PrimaryStatus } from '@quorate/replication-adapters';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { askAll, byId } from './parts/sources.js';
 
 /**
@@ -9,7 +9,7 @@ import { askAll, byId } from './parts/sources.js';
  * is among `nodes`, all its replicas are listed. `replicaPanel({ a: () => node.status() })`.
  */
 export function replicaPanel(nodes: Sources<PrimaryStatus>, options: SourceOptions = {}): Panel {
-  reportUnknownOptions('replicaPanel', options, ['timeoutMs', 'runtime']);
+  optionNames('replicaPanel', options, { timeoutMs: true, runtime: true });
   return listPanel({
     name: 'Replicas',
     columns: ['node', 'role', 'epoch', 'seq', 'commit', 'lag, entries', 'lag, ms', 'trouble'],

@@ -1,6 +1,6 @@
 import { balance, plan, type RangedPlacement, TOKENS } from '@quorate/hash-ring';
 import { listPanel, type Panel, type PanelRow } from '@quorate/inspector';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 
 /** Options of {@link ringPanel}. */
 export interface RingPanelOptions {
@@ -13,7 +13,7 @@ export interface RingPanelOptions {
  * up between the last two placements that the panel has seen. It looks when it is made, and while somebody watches.
  */
 export function ringPanel(current: () => RangedPlacement, options: RingPanelOptions = {}): Panel {
-  reportUnknownOptions('ringPanel', options, ['load']);
+  optionNames('ringPanel', options, { load: true });
   const { load } = options;
   let seen = current();
   let movement: ReturnType<typeof compare> | undefined;

@@ -13,9 +13,9 @@ import {
   choiceOption,
   integerOption,
   InvalidOptionError,
+  optionNames,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Coordinator,
   declareTask,
@@ -99,7 +99,7 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
     Partial<Pick<Coordinator<Tx>, 'status' | 'skip' | 'forceEnd' | 'signal'>>,
   options: SagaPanelOptions = {},
 ): Panel {
-  reportUnknownOptions('sagaPanel', options, ['tasks']);
+  optionNames('sagaPanel', options, { tasks: true });
   const { tasks = true } = options;
   const tasksAmong: TasksAmong = booleanOption('tasks', tasks)
     ? undefined

@@ -1,7 +1,6 @@
 import type { listInDoubt, TransactionInDoubt } from '@quorate/atomic-commit/in-doubt';
 import { listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
-import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { counted } from './parts/words.js';
 
 type Database = Parameters<typeof listInDoubt>[0];
@@ -30,7 +29,7 @@ export function transactionPanel(
   databases: readonly Database[],
   options: TransactionPanelOptions = {},
 ): Panel {
-  reportUnknownOptions('transactionPanel', options, ['decisions', 'afterMs', 'runtime']);
+  optionNames('transactionPanel', options, { decisions: true, afterMs: true, runtime: true });
   const { decisions = databases[0], runtime = systemRuntime } = options;
   const afterMs = numberOption('afterMs', options.afterMs ?? 30_000);
   let seenAt = new Map<string, Date>();

@@ -1,5 +1,4 @@
-import { abortable, deferred, functionOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { abortable, deferred, functionOption, optionNames } from '@quorate/runtime';
 import { type CausalInbox, type CausalInboxOptions, createCausalInbox } from './core/causal-inbox.js';
 import type { MissingEvents } from './core/dot.js';
 import type { CausalEvent } from './core/causal-event.js';
@@ -42,7 +41,7 @@ export interface CausalReceiverOptions<T> extends CausalInboxOptions {
 
 /** Creates a receiver that continues after `delivered`. */
 export function createCausalReceiver<T>(options: CausalReceiverOptions<T>): CausalReceiver<T> {
-  reportUnknownOptions('createCausalReceiver', options, ['deliver', 'maxBuffered', 'delivered']);
+  optionNames('createCausalReceiver', options, { deliver: true, maxBuffered: true, delivered: true });
   return new Receiver(options);
 }
 
@@ -75,7 +74,7 @@ class Receiver<T> implements CausalReceiver<T> {
   }
 
   async receive(event: CausalEvent<T>, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('CausalReceiver.receive', options, ['signal']);
+    optionNames('CausalReceiver.receive', options, { signal: true });
     for (;;) {
       options.signal?.throwIfAborted();
       if (this.#closed !== undefined) throw this.#closed;

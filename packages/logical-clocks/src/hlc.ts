@@ -1,5 +1,4 @@
-import { integerOption, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Hlc, HlcCore, hlcOption } from './core/hlc.js';
 import { type NodeId, nodeOption } from './core/node-id.js';
 import { HlcDriftError } from './errors.js';
@@ -52,7 +51,7 @@ const DEFAULT_MAX_DRIFT_MS = 60_000;
  * @throws {@link HlcDriftError} if `restore` is more than `maxDriftMs` ahead of the wall clock
  */
 export function createHlc(options: HlcOptions & { readonly restore?: Hlc }): HlcClock {
-  reportUnknownOptions('createHlc', options, ['node', 'maxDriftMs', 'runtime', 'restore']);
+  optionNames('createHlc', options, { node: true, maxDriftMs: true, runtime: true, restore: true });
   const { runtime = systemRuntime, restore } = options;
   const core = createHlcCore(options);
   if (restore !== undefined) {

@@ -2,11 +2,11 @@ import {
   abortable,
   integerOption,
   numberOption,
+  optionNames,
   type Runtime,
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Hlc, type HlcCore, MAX_HLC_LOGICAL, MAX_HLC_WALL } from './core/hlc.js';
 import type { NodeId } from './core/node-id.js';
 import { HlcBoundError, HlcClosedError } from './errors.js';
@@ -74,7 +74,14 @@ export interface PersistedHlcClock extends HlcClock, AsyncDisposable {
  * set back: other nodes would refuse its times. Errors of the store and the signal's reason are passed on.
  */
 export async function openHlc(options: PersistedHlcOptions): Promise<PersistedHlcClock> {
-  reportUnknownOptions('openHlc', options, ['store', 'blockMs', 'runtime', 'signal', 'node', 'maxDriftMs']);
+  optionNames('openHlc', options, {
+    store: true,
+    blockMs: true,
+    runtime: true,
+    signal: true,
+    node: true,
+    maxDriftMs: true,
+  });
   const { runtime = systemRuntime, store, signal } = options;
   const core = createHlcCore(options);
   const blockMs = integerOption(
@@ -169,7 +176,7 @@ class BoundedClock implements PersistedHlcClock {
   }
 
   async ready(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('PersistedHlcClock.ready', options, ['signal']);
+    optionNames('PersistedHlcClock.ready', options, { signal: true });
     options.signal?.throwIfAborted();
     if (this.#closing !== undefined) throw new HlcClosedError();
     // A save in progress may have begun before the call, so another one may be needed.

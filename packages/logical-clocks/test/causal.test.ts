@@ -1,5 +1,5 @@
 // @tier slow
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { InvalidOptionError, seededRandom } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { describe, expect, it } from 'vitest';

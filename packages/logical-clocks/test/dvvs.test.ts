@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { InvalidOptionError } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { describe, expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type CausalEvent, VersionVector } from '@quorate/logical-clocks';
 
 /** A step of a random run: a local event, or the receipt of an earlier event of another process. */

@@ -10,13 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  expectBsonClasses,
-  keepBsonValues,
-  reportUnknownOptions,
-  shareIdentity,
-  withDeadline,
-} from '@quorate/runtime/internal';
+import { expectBsonClasses, keepBsonValues, shareIdentity, withDeadline } from '@quorate/runtime/internal';
 import type { ClientSession, Collection, CollectionOptions, Db, DbOptions, Document } from 'mongodb';
 import { readBsonSamples } from './bson-samples.js';
 import {
@@ -214,7 +208,7 @@ export class Handle {
     work: (session: ClientSession) => Promise<T>,
     options: MongoTransactionOptions = {},
   ): Promise<T> {
-    reportUnknownOptions('MongoDatabase.transaction', options, ['signal', 'timeoutMs', 'retries']);
+    optionNames('MongoDatabase.transaction', options, { signal: true, timeoutMs: true, retries: true });
     const timeoutMs = Math.min(options.timeoutMs ?? this.timeoutMs, MAX_TIMEOUT_MS);
     const conflictsMs = options.timeoutMs ?? Math.max(timeoutMs, CONFLICTS_MS);
     const open = (session: ClientSession): Promise<unknown> =>

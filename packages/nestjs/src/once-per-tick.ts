@@ -1,5 +1,5 @@
 import { once, type OnceOptions } from '@quorate/distributed-lock/cron';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { guardMethod } from './guarded-method.js';
 
 /** Options of {@link OncePerTick}. */
@@ -29,7 +29,7 @@ export function OncePerTick(
   method: string | symbol,
   descriptor: TypedPropertyDescriptor<() => Promise<void>>,
 ) => void {
-  reportUnknownOptions('OncePerTick', options, ['name', 'atLeastMs', 'leaseMs']);
+  optionNames('OncePerTick', options, { name: true, atLeastMs: true, leaseMs: true });
   return (target, method, descriptor) => {
     const { name = `${target.constructor.name}.${String(method)}`, ...rest } = options;
     guardMethod(target, method, descriptor, (locks, _, run) =>

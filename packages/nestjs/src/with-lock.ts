@@ -1,5 +1,5 @@
 import type { AcquireOptions } from '@quorate/distributed-lock';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { guardMethod } from './guarded-method.js';
 
 /**
@@ -18,14 +18,14 @@ export function WithLock<Args extends unknown[] = []>(
   name: string | symbol,
   descriptor: TypedPropertyDescriptor<(...args: [...Args, ...never[]]) => Promise<Result>>,
 ) => void {
-  reportUnknownOptions('WithLock', options, [
-    'waitMs',
-    'signal',
-    'fair',
-    'leaseMs',
-    'atLeastMs',
-    'overdueMs',
-  ]);
+  optionNames('WithLock', options, {
+    waitMs: true,
+    signal: true,
+    fair: true,
+    leaseMs: true,
+    atLeastMs: true,
+    overdueMs: true,
+  });
   return (target, name, descriptor) => {
     guardMethod(target, name, descriptor, (locks, args, run) => {
       const keyOfCall = typeof key === 'string' ? key : key(...(args as unknown as Args));

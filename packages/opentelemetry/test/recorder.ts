@@ -14,7 +14,7 @@ import {
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+} from '@opentelemetry/sdk-trace';
 
 /** OpenTelemetry's own SDK with exporters in memory. It registers the context and the propagators for the process. */
 export class Recorder implements AsyncDisposable {

@@ -15,11 +15,11 @@ import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { isolated, startKafka } from '@quorate/testing';
 import { median, ratio, readable, reportTable } from '@quorate/testing/bench';
-import { connect as connectAmqp } from 'amqplib-newest';
+import { connect as connectAmqp } from 'amqplib';
 import { Queue, Worker } from 'bullmq';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import kafkajs from 'kafkajs';
-import { connect as connectMqtt, connectAsync } from 'mqtt-newest';
+import { connect as connectMqtt, connectAsync } from 'mqtt';
 import {
   BATCH,
   type Consumer,

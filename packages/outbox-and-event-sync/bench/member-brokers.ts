@@ -20,7 +20,7 @@ export const OPEN = {
     return postgresBroker(pgDatabase(new pg.Pool({ connectionString: url })), options);
   },
   async redis(url: string): Promise<Broker> {
-    const { Redis } = await import('ioredis-newest');
+    const { Redis } = await import('ioredis');
     return redisBroker(new Redis(url, { lazyConnect: true }), options);
   },
   async nats(url: string): Promise<Broker> {
@@ -29,11 +29,11 @@ export const OPEN = {
     return natsBroker(jetstream(await connect({ servers: url })), options);
   },
   async rabbitmq(url: string): Promise<Broker> {
-    const { connect } = await import('amqplib-newest');
+    const { connect } = await import('amqplib');
     return rabbitmqBroker(() => connect(url), options);
   },
   async mqtt(url: string): Promise<Broker> {
-    const { connect } = await import('mqtt-newest');
+    const { connect } = await import('mqtt');
     return mqttBroker((given) => connect(url, given), options);
   },
   async kafka(url: string): Promise<Broker> {

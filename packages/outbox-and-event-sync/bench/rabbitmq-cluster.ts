@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { conformance } from '@quorate/outbox-and-event-sync/conformance';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { startRabbitmqCluster } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 
 conformance({
   name: 'a broker over a cluster of RabbitMQ conforms',

@@ -1,6 +1,12 @@
 /** The checks of the options for retries. */
-import { type BackoffOptions, integerOption, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import { backoffDelayMs, backoffOptions, reportUnknownOptions } from '@quorate/runtime/internal';
+import {
+  type BackoffOptions,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
+import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
 
 /** Checks a number of attempts, which may be infinite. */
 export function maxAttemptsOption(option: string, attempts: number): number {
@@ -16,7 +22,7 @@ export function backoffOption(
 ): (attempts: number) => number {
   if (given !== undefined && typeof given !== 'object')
     throw new InvalidOptionError(option, given, 'an object such as { minMs: 1000, maxMs: 60000 }');
-  reportUnknownOptions('backoff', given, ['minMs', 'maxMs', 'factor', 'jitter']);
+  optionNames('backoff', given ?? {}, { minMs: true, maxMs: true, factor: true, jitter: true });
   const growth = backoffOptions(given, { minMs, maxMs: 300_000 });
   try {
     backoffDelayMs(runtime, 1, growth);

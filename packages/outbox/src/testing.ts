@@ -5,8 +5,7 @@ import {
   type TopicMessage,
   type Topics,
 } from '@quorate/outbox';
-import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 
 /** Records what a relay publishes, for the tests of a service. */
 export interface OutboxSpy<T extends object = Topics> {
@@ -32,7 +31,7 @@ export interface OutboxSpy<T extends object = Topics> {
 export function outboxSpy<T extends object = Topics>(
   options: { readonly forward?: PublishBatch<T>; readonly runtime?: Runtime } = {},
 ): OutboxSpy<T> {
-  reportUnknownOptions('outboxSpy', options, ['forward', 'runtime']);
+  optionNames('outboxSpy', options, { forward: true, runtime: true });
   const { forward, runtime = systemRuntime } = options;
   const messages: Message<T>[] = [];
   const checks = new Set<() => void>();
@@ -49,7 +48,7 @@ export function outboxSpy<T extends object = Topics>(
       payload?: Partial<T[K]>,
       options: { readonly timeoutMs?: number } = {},
     ) {
-      reportUnknownOptions('OutboxSpy.published', options, ['timeoutMs']);
+      optionNames('OutboxSpy.published', options, { timeoutMs: true });
       const { timeoutMs = 5_000 } = options;
       numberOption('timeoutMs', timeoutMs, { min: 0 });
       return new Promise<TopicMessage<K, T[K]>>((resolve, reject) => {

@@ -1,5 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Backlog } from '../src/core/backlog.js';
 import type { Fetched } from '../src/store-contracts/relay-store.js';

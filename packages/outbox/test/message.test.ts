@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createOutbox, createRelay, type Handlers, type Message, type TableRelay } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, expectTypeOf, it } from 'vitest';

@@ -6,10 +6,10 @@ import {
   deadline,
   identifierOption,
   InvalidOptionError,
+  optionNames,
   QuorateError,
   sleep,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId, RequestContext, Transport, Unsubscribe } from '@quorate/transport';
 import { isReachable, nextBallot } from './core/ballot.js';
 import {
@@ -68,7 +68,7 @@ export class UndecidedError extends QuorateError {
  * earlier promises. Rejects with the storage's error if that fails.
  */
 export async function openDecisions(options: DecisionsOptions): Promise<Decisions> {
-  reportUnknownOptions('openDecisions', options, ['transport', 'storage', 'voters', 'channel']);
+  optionNames('openDecisions', options, { transport: true, storage: true, voters: true, channel: true });
   const { transport, storage, voters } = options;
   for (const voter of voters) identifierOption('voters', voter);
   if (!voters.includes(transport.self) || new Set(voters).size !== voters.length)
@@ -119,7 +119,7 @@ export class Decisions implements AsyncDisposable {
    * majority answers in time, or with the reason of `signal`.
    */
   async decide(instance: string, value: Uint8Array, options: DecideOptions = {}): Promise<Uint8Array> {
-    reportUnknownOptions('Decisions.decide', options, ['timeoutMs', 'signal']);
+    optionNames('Decisions.decide', options, { timeoutMs: true, signal: true });
     identifierOption('instance', instance);
     const { timeoutMs = 5_000, signal } = options;
     const limit = deadline(this.#transport.runtime, timeoutMs, { signal, what: 'the decision' });
@@ -153,7 +153,7 @@ export class Decisions implements AsyncDisposable {
    * the value may be unreachable.
    */
   async chosen(instance: string, options: DecideOptions = {}): Promise<Uint8Array | undefined> {
-    reportUnknownOptions('Decisions.chosen', options, ['timeoutMs', 'signal']);
+    optionNames('Decisions.chosen', options, { timeoutMs: true, signal: true });
     identifierOption('instance', instance);
     const { timeoutMs = 5_000, signal } = options;
     const limit = deadline(this.#transport.runtime, timeoutMs, { signal, what: 'the answer' });

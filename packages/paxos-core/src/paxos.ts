@@ -8,8 +8,7 @@ import type {
   ReadId,
 } from '@quorate/replicated-log';
 import { appliedSnapshot, type LogStatus, toMembership } from '@quorate/replicated-log/core';
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { type Ballot, isReachable } from './core/ballot.js';
 import {
@@ -75,25 +74,25 @@ export interface PaxosCore extends ConsensusCore<PaxosMessage, PaxosStatus> {
  * (EuroSys 2023): a leader is elected because it reaches a quorum, and prepares the whole log once.
  */
 export function createPaxos(options: PaxosOptions): PaxosCore {
-  reportUnknownOptions('createPaxos', options, [
-    'electionTicks',
-    'priority',
-    'quorums',
-    'id',
-    'membership',
-    'recovered',
-    'seed',
-    'heartbeatTicks',
-    'leaseDriftBound',
-    'forwardProposals',
-    'maxBytesPerMessage',
-    'maxInflightMessages',
-    'maxInflightBytes',
-    'maxUncommittedBytes',
-    'maxCommandBytes',
-    'maxApplyingBytes',
-    'maxPendingReads',
-  ]);
+  optionNames('createPaxos', options, {
+    electionTicks: true,
+    priority: true,
+    quorums: true,
+    id: true,
+    membership: true,
+    recovered: true,
+    seed: true,
+    heartbeatTicks: true,
+    leaseDriftBound: true,
+    forwardProposals: true,
+    maxBytesPerMessage: true,
+    maxInflightMessages: true,
+    maxInflightBytes: true,
+    maxUncommittedBytes: true,
+    maxCommandBytes: true,
+    maxApplyingBytes: true,
+    maxPendingReads: true,
+  });
   return new Paxos(new PaxosState(checkOptions(options)));
 }
 

@@ -1,6 +1,6 @@
 import { checkCodec, parts, plain } from '@quorate/consensus-simulation';
 import { paxosCodec, type PaxosMessage } from '@quorate/paxos-core';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';

@@ -1,6 +1,6 @@
 import { QuorateModule } from '@quorate/nestjs';
 import type { Session, Topics } from '@quorate/outbox';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { type MongooseQuorateOptions, quorate, type QuorateOptions, type SessionDatabase } from 'quorate';
 
 export {
@@ -83,10 +83,10 @@ export function quorateModule<Events extends object = Topics>(
 ): ReturnType<typeof QuorateModule.forRootAsync>;
 export function quorateModule(given: object): ReturnType<typeof QuorateModule.forRootAsync> {
   const factory = ('useFactory' in given ? given : { useFactory: () => given }) as QuorateModuleFactory;
-  reportUnknownOptions(
+  optionNames(
     'quorateModule',
     factory as QuorateModuleFactory & Pick<AsyncOptions, 'provideInjectionTokensFrom'>,
-    ['imports', 'inject', 'useFactory', 'provideInjectionTokensFrom'],
+    { imports: true, inject: true, useFactory: true, provideInjectionTokensFrom: true },
   );
   return QuorateModule.forRootAsync({
     ...factory,

@@ -1,6 +1,6 @@
 // A value that is far too large is refused after a part of it has been read, and whatever fits a limit is taken.
 import { exceedsAsJson, ValueCodec } from '@quorate/runtime/internal';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SuperJSON } from 'superjson';
 import { expect, it } from 'vitest';
 

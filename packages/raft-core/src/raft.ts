@@ -8,8 +8,7 @@ import type {
   ReadId,
 } from '@quorate/replicated-log';
 import { appliedSnapshot, type LogStatus, toMembership, voteOutcome } from '@quorate/replicated-log/core';
-import { InvalidOptionError, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, integerOption, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { changeMembership, onApplied } from './core/configuration.js';
 import {
@@ -95,25 +94,25 @@ export interface RaftCore extends ConsensusCore<RaftMessage, RaftStatus> {
  * ```
  */
 export function createRaft(options: RaftOptions): RaftCore {
-  reportUnknownOptions('createRaft', options, [
-    'seed',
-    'electionTicks',
-    'preVote',
-    'checkQuorum',
-    'id',
-    'membership',
-    'recovered',
-    'heartbeatTicks',
-    'leaseDriftBound',
-    'forwardProposals',
-    'maxBytesPerMessage',
-    'maxInflightMessages',
-    'maxInflightBytes',
-    'maxUncommittedBytes',
-    'maxCommandBytes',
-    'maxApplyingBytes',
-    'maxPendingReads',
-  ]);
+  optionNames('createRaft', options, {
+    seed: true,
+    electionTicks: true,
+    preVote: true,
+    checkQuorum: true,
+    id: true,
+    membership: true,
+    recovered: true,
+    heartbeatTicks: true,
+    leaseDriftBound: true,
+    forwardProposals: true,
+    maxBytesPerMessage: true,
+    maxInflightMessages: true,
+    maxInflightBytes: true,
+    maxUncommittedBytes: true,
+    maxCommandBytes: true,
+    maxApplyingBytes: true,
+    maxPendingReads: true,
+  });
   return new Raft(new RaftState(checkOptions(options)));
 }
 

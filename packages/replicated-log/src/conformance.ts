@@ -1,6 +1,5 @@
 import type { ConsensusCore, MessageCodec } from '@quorate/replicated-log';
-import { describeError, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, integerOption, optionNames } from '@quorate/runtime';
 import { checks } from './conformance/checks.js';
 import type { CoreSetup } from './conformance/cluster.js';
 
@@ -39,14 +38,14 @@ export interface ConformanceOptions<M> {
  * stale reads, or stalls when it should make progress.
  */
 export function conformance<M>(options: ConformanceOptions<M>): void {
-  reportUnknownOptions('conformance', options, [
-    'name',
-    'createCore',
-    'codec',
-    'runner',
-    'seeds',
-    'firstSeed',
-  ]);
+  optionNames('conformance', options, {
+    name: true,
+    createCore: true,
+    codec: true,
+    runner: true,
+    seeds: true,
+    firstSeed: true,
+  });
   const { name, codec, runner } = options;
   const seeds = integerOption('seeds', options.seeds ?? 20, { min: 1 });
   const firstSeed = integerOption('firstSeed', options.firstSeed ?? 1);

@@ -1,5 +1,12 @@
-import { backoff, type Deadline, deadline, type Runtime, sleep, type Timer } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import {
+  backoff,
+  type Deadline,
+  deadline,
+  optionNames,
+  type Runtime,
+  sleep,
+  type Timer,
+} from '@quorate/runtime';
 import type { CallOptions, Session } from './replicated-log.js';
 import { type Command } from './core/commands.js';
 import { ReplicatedLogError, type ReplicatedLogErrorCode } from './errors.js';
@@ -55,7 +62,7 @@ export class LogSession<R> implements Session<R> {
   }
 
   async propose(given: Uint8Array, options: CallOptions = {}): Promise<R> {
-    reportUnknownOptions('Session.propose', options, ['timeoutMs', 'signal']);
+    optionNames('Session.propose', options, { timeoutMs: true, signal: true });
     this.#host.check(given);
     // A copy, because the command waits for its turn and may be repeated.
     const data = Buffer.from(given);

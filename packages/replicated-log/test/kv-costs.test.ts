@@ -1,5 +1,5 @@
 import { type KvAllAnswer, type KvQuery, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 const value = Uint8Array.of(1);

@@ -2,7 +2,7 @@ import type { Entry } from '@quorate/durable-log';
 import type { AppliedCommand, StateMachine } from '@quorate/replicated-log';
 import { type KvItem, KvMachine } from '@quorate/replicated-log/kv';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Command, decodeCommand, encodeCommand } from '../src/core/commands.js';
 import { decodeKvCommand, encodeKvCommand, type KvCommand } from '../src/core/kv-format.js';

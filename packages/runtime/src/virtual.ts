@@ -1,6 +1,6 @@
 import { platform } from '#platform';
 import { numberOption, type Runtime, seededRandom, type Timer } from '@quorate/runtime';
-import { reportUnknownOptions } from './errors/ignored-options.js';
+import { optionNames } from './values/options.js';
 import { popHeap, pushHeap } from './collections/heap.js';
 import { type CountsTimers, TIMERS_RUN } from './scheduling/timers-run.js';
 
@@ -46,7 +46,7 @@ interface PendingTimer {
 
 /** A {@link VirtualRuntime} that starts at zero on its monotonic clock. */
 export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): VirtualRuntime {
-  reportUnknownOptions('createVirtualRuntime', options, ['seed', 'startMs']);
+  optionNames('createVirtualRuntime', options, { seed: true, startMs: true });
   const random = seededRandom(options.seed ?? 1);
   let wallOffset = numberOption('startMs', options.startMs ?? Date.UTC(2020, 0, 1), {
     min: Number.NEGATIVE_INFINITY,

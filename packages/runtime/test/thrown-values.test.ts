@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { asError, describeError, errorCode, QuorateError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';

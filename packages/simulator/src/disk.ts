@@ -21,10 +21,10 @@ import {
   choiceOption,
   integerOption,
   numberOption,
+  optionNames,
   QuorateError,
   seededRandom,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Owner } from './core/scheduler.js';
 import { Inode } from './core/inode.js';
 
@@ -367,14 +367,14 @@ export interface StandaloneDisk {
  * of storage that need no nodes, network or time.
  */
 export function createSimDisk(options: DiskOptions & { readonly seed: number }): StandaloneDisk {
-  reportUnknownOptions('createSimDisk', options, [
-    'minDelayMs',
-    'maxDelayMs',
-    'capacityBytes',
-    'sectorBytes',
-    'names',
-    'seed',
-  ]);
+  optionNames('createSimDisk', options, {
+    minDelayMs: true,
+    maxDelayMs: true,
+    capacityBytes: true,
+    sectorBytes: true,
+    names: true,
+    seed: true,
+  });
   const random = seededRandom(options.seed);
   let owner: Owner = { alive: false, paused: false, held: [] };
   const disk = new SimDisk(

@@ -3,8 +3,7 @@
  * processes that use the store are down, or under their hands. The simulator draws what happens and when; the scenario
  * knows its stores, and changes their content.
  */
-import { choiceOption, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import type { Simulation } from './simulation.js';
 
@@ -62,14 +61,14 @@ const MOMENTS = ['down', 'running'] as const;
  * can leave them out. Returns a list to which each fault is added when it happens.
  */
 export function historyFaults(simulation: Simulation, options: HistoryFaultOptions): readonly HistoryFault[] {
-  reportUnknownOptions('historyFaults', options, [
-    'stores',
-    'durationMs',
-    'count',
-    'kinds',
-    'moments',
-    'maxDownMs',
-  ]);
+  optionNames('historyFaults', options, {
+    stores: true,
+    durationMs: true,
+    count: true,
+    kinds: true,
+    moments: true,
+    maxDownMs: true,
+  });
   const durationMs = numberOption('durationMs', options.durationMs);
   const maxDownMs = numberOption('maxDownMs', options.maxDownMs ?? durationMs / 12);
   const kinds = (options.kinds ?? KINDS).map((kind) => choiceOption('kinds', kind, KINDS));

@@ -5,8 +5,7 @@
  * occurs and how long it lasts. Runs that differ in kind find more errors than runs that all have every fault at medium
  * strength, because one fault often hides the effect of another (A. Groce et al., "Swarm Testing", ISSTA 2012).
  */
-import { choiceOption, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { FAULT_KINDS, type FaultKind, type FaultName, type Target } from './fault-kinds.js';
 import type { Simulation } from './simulation.js';
@@ -40,16 +39,16 @@ export interface NemesisOptions {
 
 /** Draws the faults of a run from its seed and schedules them. Returns the kinds of faults in this run. */
 export function nemesis(simulation: Simulation, options: NemesisOptions): readonly string[] {
-  reportUnknownOptions('nemesis', options, [
-    'durationMs',
-    'nodes',
-    'faults',
-    'swarm',
-    'meanGapMs',
-    'meanLengthMs',
-    'maxDown',
-    'target',
-  ]);
+  optionNames('nemesis', options, {
+    durationMs: true,
+    nodes: true,
+    faults: true,
+    swarm: true,
+    meanGapMs: true,
+    meanLengthMs: true,
+    maxDown: true,
+    target: true,
+  });
   const durationMs = numberOption('durationMs', options.durationMs);
   const nodes = options.nodes ?? [...simulation.nodes.keys()];
   for (const id of nodes) {

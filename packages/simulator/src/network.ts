@@ -24,8 +24,7 @@
  * A node that crashes ends its sessions, which its peers notice after one delay. Until then its frames are on their way and
  * may arrive. Bytes are never changed: a transport's checksums are not tested here.
  */
-import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import { type Capabilities, FRAME_OVERHEAD_BYTES, type NodeId, type Unsubscribe } from '@quorate/transport';
 import type { Scheduler, Owner } from './core/scheduler.js';
 import { delayShare } from './core/delays.js';
@@ -183,7 +182,7 @@ export class Network implements SimNetwork, Medium {
   }
 
   disturb(faults: Partial<NetworkFaults>, scope: FrameScope = {}): Unsubscribe {
-    reportUnknownOptions('SimNetwork.disturb', scope, ['from', 'to', 'channel']);
+    optionNames('SimNetwork.disturb', scope, { from: true, to: true, channel: true });
     checkFaults({ ...this.#configured, ...withRange(this.#configured, faults) });
     if (scope.channel !== undefined) this.readsChannels = true;
     const one = { faults, scope };
@@ -196,7 +195,7 @@ export class Network implements SimNetwork, Medium {
   }
 
   block(from: NodeId, to: NodeId, options: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
-    reportUnknownOptions('SimNetwork.block', options, ['channel']);
+    optionNames('SimNetwork.block', options, { channel: true });
     const { channel } = options;
     const undo = this.#close(this.#blocks, from, to, channel);
     if (this.stream && channel === undefined) this.#endIfBlockedFor(from, to);
@@ -204,7 +203,7 @@ export class Network implements SimNetwork, Medium {
   }
 
   clog(from: NodeId, to: NodeId, options: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
-    reportUnknownOptions('SimNetwork.clog', options, ['channel']);
+    optionNames('SimNetwork.clog', options, { channel: true });
     const { channel } = options;
     return this.#close(this.#clogs, from, to, channel);
   }
@@ -213,7 +212,7 @@ export class Network implements SimNetwork, Medium {
     groups: readonly (readonly NodeId[])[],
     options: { readonly oneWay?: boolean } = {},
   ): Unsubscribe {
-    reportUnknownOptions('SimNetwork.partition', options, ['oneWay']);
+    optionNames('SimNetwork.partition', options, { oneWay: true });
     const { oneWay = false } = options;
     const nodes = [...new Set(groups.flat())];
     const undo: Unsubscribe[] = [];

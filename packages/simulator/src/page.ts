@@ -1,5 +1,4 @@
-import { describeError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, optionNames } from '@quorate/runtime';
 import type { Operation } from './core/sequential-model.js';
 import { SimulationStateError, ViolationError } from './errors.js';
 import type { FaultRecord } from './faults.js';
@@ -46,7 +45,7 @@ const MOST_BARS = 5_000;
  * operations that no order explains highlighted, their values as tooltips, and the last events.
  */
 export function drawRun(simulation: Simulation, options: PageOptions): string {
-  reportUnknownOptions('drawRun', options, ['scenario', 'failure', 'replay']);
+  optionNames('drawRun', options, { scenario: true, failure: true, replay: true });
   const { failure, scenario, replay } = options;
   const { seed, hash, nowMs, steps, faults } = simulation;
   return page({

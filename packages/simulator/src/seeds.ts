@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { describeError, integerOption, QuorateError } from '@quorate/runtime';
-import { isError, reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, integerOption, optionNames, QuorateError } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import type { CheckLimits } from './core/linearizability.js';
 import { ViolationError } from './errors.js';
 import type { FaultRecord } from './faults.js';
@@ -49,7 +49,7 @@ export async function runSeed(
   seed: number,
   options: RunOptions = {},
 ): Promise<RunReport> {
-  reportUnknownOptions('runSeed', options, ['onlyFaults', 'onFailure']);
+  optionNames('runSeed', options, { onlyFaults: true, onFailure: true });
   const { onlyFaults, onFailure } = options;
   const simulation = new Simulation({
     ...scenario.options,
@@ -148,7 +148,7 @@ export async function shrink(
   failed: RunReport,
   options: ShrinkOptions = {},
 ): Promise<Shrunk> {
-  reportUnknownOptions('shrink', options, ['maxRuns', 'stop']);
+  optionNames('shrink', options, { maxRuns: true, stop: true });
   const { maxRuns = 200, stop } = options;
   integerOption('maxRuns', maxRuns);
   const kind = kindOf(failed.failure);

@@ -1,5 +1,5 @@
-import { numberOption } from '@quorate/runtime';
-import { isPromise, reportUnknownOptions } from '@quorate/runtime/internal';
+import { numberOption, optionNames } from '@quorate/runtime';
+import { isPromise } from '@quorate/runtime/internal';
 import type { Simulation } from './simulation.js';
 
 /** Options of {@link silentStore}. */
@@ -23,7 +23,7 @@ export function silentStore<Store extends object>(
   store: Store,
   options: SilentStoreOptions,
 ): Store {
-  reportUnknownOptions('silentStore', options, ['name', 'durationMs', 'count']);
+  optionNames('silentStore', options, { name: true, durationMs: true, count: true });
   const { name, durationMs, count = 3 } = options;
   numberOption('durationMs', durationMs);
   const random = simulation.stream(`silence of ${name}`);

@@ -1,5 +1,4 @@
-import { asError, describeError, integerOption, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { asError, describeError, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import { Scheduler } from './core/scheduler.js';
 import type { DiskOptions } from './disk.js';
 import { SimulationStateError, ViolationError } from './errors.js';
@@ -50,39 +49,39 @@ export class Simulation {
   #violation: ViolationError | undefined;
 
   constructor(options: SimulationOptions) {
-    reportUnknownOptions('Simulation', options, [
-      'seed',
-      'network',
-      'disk',
-      'clock',
-      'promises',
-      'traceTail',
-      'maxSteps',
-      'onlyFaults',
-    ]);
+    optionNames('Simulation', options, {
+      seed: true,
+      network: true,
+      disk: true,
+      clock: true,
+      promises: true,
+      traceTail: true,
+      maxSteps: true,
+      onlyFaults: true,
+    });
     this.seed = integerOption('seed', options.seed, { min: Number.MIN_SAFE_INTEGER });
     this.#options = options;
     this.#scheduler = new Scheduler(this.seed, integerOption('traceTail', options.traceTail ?? 40));
-    reportUnknownOptions('clock', options.clock, ['maxSkewMs', 'maxDriftPpm']);
-    reportUnknownOptions('disk', options.disk, [
-      'minDelayMs',
-      'maxDelayMs',
-      'capacityBytes',
-      'sectorBytes',
-      'names',
-    ]);
-    reportUnknownOptions('network', options.network, [
-      'kind',
-      'sessionTimeoutMs',
-      'maxPayload',
-      'queueBytes',
-      'minDelayMs',
-      'maxDelayMs',
-      'delayShape',
-      'straggle',
-      'loss',
-      'duplicate',
-    ]);
+    optionNames('clock', options.clock ?? {}, { maxSkewMs: true, maxDriftPpm: true });
+    optionNames('disk', options.disk ?? {}, {
+      minDelayMs: true,
+      maxDelayMs: true,
+      capacityBytes: true,
+      sectorBytes: true,
+      names: true,
+    });
+    optionNames('network', options.network ?? {}, {
+      kind: true,
+      sessionTimeoutMs: true,
+      maxPayload: true,
+      queueBytes: true,
+      minDelayMs: true,
+      maxDelayMs: true,
+      delayShape: true,
+      straggle: true,
+      loss: true,
+      duplicate: true,
+    });
     this.#net = new Network(this.#scheduler, options.network ?? {});
     this.network = this.#net;
     this.#maxSteps = integerOption('maxSteps', options.maxSteps ?? 100_000_000, { min: 1 });

@@ -16,7 +16,7 @@ import {
   type RegisterValue,
 } from '@quorate/simulator';
 import { seededRandom } from '@quorate/runtime';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 function op<Input, Output = undefined>(

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
-import { Deadlines, processWide, reportUnknownOptions } from '@quorate/runtime/internal';
+import { abortable, deferred, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { Deadlines, processWide } from '@quorate/runtime/internal';
 import { Call } from './calls/open-calls.js';
 import type {
   Dialect,
@@ -336,7 +336,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   }
 
   query<Row>(text: string, given?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
-    reportUnknownOptions('SqlDatabase.query', options, ['signal', 'timeoutMs', 'urgent']);
+    optionNames('SqlDatabase.query', options ?? {}, { signal: true, timeoutMs: true, urgent: true });
     // The statement has to wait for a connection.
     const values = copyValues(given);
     const isBare =
@@ -350,15 +350,15 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    reportUnknownOptions('SqlDatabase.transaction', options, [
-      'isolation',
-      'readOnly',
-      'retry',
-      'signal',
-      'statementTimeoutMs',
-      'idleTimeoutMs',
-      'urgent',
-    ]);
+    optionNames('SqlDatabase.transaction', options, {
+      isolation: true,
+      readOnly: true,
+      retry: true,
+      signal: true,
+      statementTimeoutMs: true,
+      idleTimeoutMs: true,
+      urgent: true,
+    });
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
       : [options.urgent === true ? this.#urgent : this.#share.plainFor(options), work];
@@ -369,7 +369,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (connection: SqlConnection<Dialect>) => Promise<T>,
     options: SessionOptions = {},
   ): Promise<T> {
-    reportUnknownOptions('SqlDatabase.session', options, ['signal', 'statementTimeoutMs', 'onLost']);
+    optionNames('SqlDatabase.session', options, { signal: true, statementTimeoutMs: true, onLost: true });
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
       : [this.#share.plainFor(options), work];

@@ -5,12 +5,13 @@ import {
   functionOption,
   integerOption,
   numberOption,
+  optionNames,
   retry,
   type Runtime,
   type SpanOptions,
   withSpan,
 } from '@quorate/runtime';
-import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
+import { backoffOptions, withDeadline } from '@quorate/runtime/internal';
 import { type Call, OpenCalls } from './calls/open-calls.js';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
@@ -67,7 +68,7 @@ function checkOptions(work: unknown, options: TransactionOptions): typeof DEFAUL
   limitOption('statementTimeoutMs', options.statementTimeoutMs);
   limitOption('idleTimeoutMs', options.idleTimeoutMs);
   const { retry } = options;
-  if (typeof retry === 'object') reportUnknownOptions('retry', retry, ['retries', 'minMs', 'maxMs']);
+  if (typeof retry === 'object') optionNames('retry', retry, { retries: true, minMs: true, maxMs: true });
   const chosen =
     typeof retry === 'object'
       ? { retries: DEFAULT_RETRY.retries, ...retry, ...backoffOptions(retry, DEFAULT_RETRY) }

@@ -1,5 +1,5 @@
 import { type Dialect, InvalidIdentifierError, quoteIdentifier } from '@quorate/sql';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 /** Reads a quoted path as the server does. */

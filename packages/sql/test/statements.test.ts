@@ -1,6 +1,6 @@
 import type { Dialect } from '@quorate/sql';
 import { splitStatements } from '@quorate/sql/internal';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 test.each<[Dialect, string, string[]]>([

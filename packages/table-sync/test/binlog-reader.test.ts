@@ -1,5 +1,5 @@
 import { crc32 as zlibCrc32, deflateSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { crc32 } from '../src/binlog/crc32.js';
 import { dumpRequest } from '../src/binlog/dump.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { foreignKeysOf, hashedKeysOf } from '../src/binlog/definitions.js';
 import { classify, type LoggedStatement } from '../src/binlog/statements.js';

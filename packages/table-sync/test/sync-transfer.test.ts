@@ -10,7 +10,7 @@ import {
 } from '@quorate/table-sync';
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 /** A target that lists the changes it receives. */

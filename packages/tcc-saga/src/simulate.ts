@@ -3,8 +3,7 @@
  *
  * @packageDocumentation
  */
-import { describeError, integerOption, type Runtime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { describeError, integerOption, optionNames, type Runtime } from '@quorate/runtime';
 import { runSeed, type Scenario, shrink, type Simulation } from '@quorate/simulator';
 import { type AnySaga, createCoordinator, memoryStore, type SagaOutcome } from '@quorate/tcc-saga';
 import { type DiagramFormat, escapeXml } from './operations/diagram.js';
@@ -82,7 +81,7 @@ export async function simulateSaga(
     readonly runs?: number;
   } = {},
 ): Promise<SagaReport> {
-  reportUnknownOptions('simulateSaga', options, ['runs']);
+  optionNames('simulateSaga', options, { runs: true });
   let runs = integerOption('runs', options.runs ?? 1, { min: 1 });
   let log: Log | undefined;
   const [possible, made] = [new Set<string>(), new Set<string>()];

@@ -8,12 +8,12 @@ import {
   integerOption,
   linkSignals,
   numberOption,
+  optionNames,
   type Runtime,
   sleep,
 } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { createHash } from 'node:crypto';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Message, NodeId, Transport, Unsubscribe } from './contract.js';
 import { TransportError } from './errors.js';
 
@@ -102,7 +102,7 @@ export async function sendBlob(
   chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   options: SendBlobOptions,
 ): Promise<BlobSummary> {
-  reportUnknownOptions('sendBlob', options, ['chunkBytes', 'window', 'timeoutMs', 'signal']);
+  optionNames('sendBlob', options, { chunkBytes: true, window: true, timeoutMs: true, signal: true });
   const most = transport.capabilities.maxPayload - HEADER_BYTES;
   const wanted = options.chunkBytes ?? Math.min(DEFAULT_CHUNK_BYTES, most);
   const chunkBytes = integerOption('chunkBytes', wanted, { min: 1, max: most });
@@ -207,7 +207,7 @@ export function receiveBlobs(
   handle: (blob: IncomingBlob) => Promise<void>,
   options: ReceiveBlobsOptions = {},
 ): Unsubscribe {
-  reportUnknownOptions('receiveBlobs', options, ['idleTimeoutMs', 'maxConcurrent', 'maxWaitingChunks']);
+  optionNames('receiveBlobs', options, { idleTimeoutMs: true, maxConcurrent: true, maxWaitingChunks: true });
   functionOption('handle', handle);
   const idleTimeoutMs = numberOption('idleTimeoutMs', options.idleTimeoutMs ?? 30_000, { min: 1 });
   const maxConcurrent = integerOption('maxConcurrent', options.maxConcurrent ?? 16, { min: 1 });

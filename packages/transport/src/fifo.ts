@@ -5,10 +5,10 @@ import {
   InvalidOptionError,
   linkSignals,
   numberOption,
+  optionNames,
   QuorateError,
   type Timer,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Capabilities,
   type DownReason,
@@ -55,7 +55,7 @@ export interface FifoOptions {
  * closed with this transport.
  */
 export function withFifo(inner: Transport, options: FifoOptions = {}): Transport {
-  reportUnknownOptions('withFifo', options, ['gapMs', 'helloMs', 'windowBytes']);
+  optionNames('withFifo', options, { gapMs: true, helloMs: true, windowBytes: true });
   const bounds: FifoBounds = {
     gapMs: numberOption('gapMs', options.gapMs ?? 200, { min: 1 }),
     helloMs: numberOption('helloMs', options.helloMs ?? 250, { min: 1 }),

@@ -4,10 +4,10 @@ import {
   identifierOption,
   integerOption,
   numberOption,
+  optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Capabilities,
   type DownReason,
@@ -74,7 +74,12 @@ export interface MemoryNetwork {
  * ```
  */
 export function createMemoryNetwork(options: MemoryNetworkOptions = {}): MemoryNetwork {
-  reportUnknownOptions('createMemoryNetwork', options, ['runtime', 'latencyMs', 'maxPayload', 'queueBytes']);
+  optionNames('createMemoryNetwork', options, {
+    runtime: true,
+    latencyMs: true,
+    maxPayload: true,
+    queueBytes: true,
+  });
   const { runtime = systemRuntime } = options;
   const latencyMs = numberOption('latencyMs', options.latencyMs ?? 0);
   const maxPayload = integerOption('maxPayload', options.maxPayload ?? 1024 * 1024, { min: 1 });

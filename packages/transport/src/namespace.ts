@@ -1,5 +1,12 @@
-import { functionOption, type Health, identifierOption, linkSignals, type Runtime } from '@quorate/runtime';
-import { drainOption, isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
+import {
+  functionOption,
+  type Health,
+  identifierOption,
+  linkSignals,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
+import { drainOption, isBytes } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   Message,
@@ -122,7 +129,7 @@ class Namespace implements Transport {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('Transport.close', options, ['drainMs']);
+    optionNames('Transport.close', options, { drainMs: true });
     const drainMs = drainOption(options.drainMs);
     if (drainMs === 0) this.#inFlight.stopDraining();
     await (this.#closing ??= this.#close(drainMs));

@@ -4,8 +4,8 @@
  * A node asks each unlisted member for its address when that member connects. While an unlisted member is not connected, the
  * node asks the other members. A group whose nodes all list each other sends no messages.
  */
-import { sleep } from '@quorate/runtime';
-import { type Loop, reportUnknownOptions, startLoop } from '@quorate/runtime/internal';
+import { optionNames, sleep } from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { AddressBook, NodeId, Transport, Unsubscribe } from './contract.js';
 import { fromJson, toJson } from './json.js';
 
@@ -45,7 +45,7 @@ export function shareAddresses(
   transport: Transport,
   options: ShareAddressesOptions,
 ): AddressSharing | undefined {
-  reportUnknownOptions('shareAddresses', options, ['channel', 'members']);
+  optionNames('shareAddresses', options, { channel: true, members: true });
   return transport.addresses && new AddressExchange(transport, transport.addresses, options);
 }
 

@@ -7,12 +7,13 @@ import {
   InvalidOptionError,
   numberOption,
   onAbort,
+  optionNames,
   type Runtime,
   systemRuntime,
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { Deadlines, drainOption, isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
+import { Deadlines, drainOption, isBytes } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,
@@ -56,12 +57,12 @@ import { InFlight } from './in-flight.js';
  * ```
  */
 export function createTransport(link: Link, options: TransportOptions = {}): Transport & HealthSource {
-  reportUnknownOptions('createTransport', options, [
-    'runtime',
-    'maxConcurrentRequestsPerPeer',
-    'maxWaitingAnswerBytes',
-    'traceparent',
-  ]);
+  optionNames('createTransport', options, {
+    runtime: true,
+    maxConcurrentRequestsPerPeer: true,
+    maxWaitingAnswerBytes: true,
+    traceparent: true,
+  });
   return new LinkTransport(link, options);
 }
 
@@ -147,7 +148,7 @@ class LinkTransport implements Transport {
   }
 
   start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('Transport.start', options, ['signal']);
+    optionNames('Transport.start', options, { signal: true });
     return (this.#starting ??= this.#start(options.signal));
   }
 
@@ -176,7 +177,7 @@ class LinkTransport implements Transport {
   }
 
   request(to: NodeId, channel: string, body: Uint8Array, options: RequestOptions): Promise<Uint8Array> {
-    reportUnknownOptions('Transport.request', options, ['timeoutMs', 'signal']);
+    optionNames('Transport.request', options, { timeoutMs: true, signal: true });
     return withSpan(
       () => callSpan('client', channel, this.self, to),
       () => this.#request(to, channel, body, options),
@@ -264,7 +265,7 @@ class LinkTransport implements Transport {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('Transport.close', options, ['drainMs']);
+    optionNames('Transport.close', options, { drainMs: true });
     const drainMs = drainOption(options.drainMs);
     if (drainMs === 0) this.#inFlight.stopDraining();
     await (this.#closing ??= this.#close(drainMs));

@@ -1,5 +1,4 @@
-import { abortable, deadline, DeadlineError, deferred } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { abortable, deadline, DeadlineError, deferred, optionNames } from '@quorate/runtime';
 import type { NodeId, RequestOptions, Transport } from './contract.js';
 
 /**
@@ -14,7 +13,7 @@ export async function whenReady(
   peers: Iterable<NodeId>,
   options: RequestOptions,
 ): Promise<void> {
-  reportUnknownOptions('whenReady', options, ['timeoutMs', 'signal']);
+  optionNames('whenReady', options, { timeoutMs: true, signal: true });
   const missing = new Set(peers);
   missing.delete(transport.self);
   const wanted = new Set(missing);

@@ -1,5 +1,4 @@
-import { identifierOption, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import {
   type Capabilities,
   type DownReason,
@@ -42,7 +41,7 @@ export interface PortLink extends Link {
 
 /** A link over `node:worker_threads`. Throws `InvalidOptionError` for an invalid option. */
 export function createPortLink(options: PortLinkOptions): PortLink {
-  reportUnknownOptions('createPortLink', options, ['self', 'maxPayload', 'queueBytes']);
+  optionNames('createPortLink', options, { self: true, maxPayload: true, queueBytes: true });
   return new WorkerLink(options);
 }
 

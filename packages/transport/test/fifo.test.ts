@@ -1,6 +1,6 @@
 import { seededRandom } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type FifoEffect, FifoSession } from '../src/core/fifo.js';
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { systemRuntime } from '@quorate/runtime';
 import { readFileSync } from 'node:fs';

@@ -16,7 +16,7 @@ import {
   withFaults,
   withFifo,
 } from '@quorate/transport';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, describe, expect, it } from 'vitest';
 
 const open: Transport[] = [];

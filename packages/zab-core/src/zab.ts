@@ -8,8 +8,7 @@ import type {
   ReadId,
 } from '@quorate/replicated-log';
 import { appliedSnapshot, isConfiguration, type LogStatus, toMembership } from '@quorate/replicated-log/core';
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { commit, onAck, onCommit, onProposal, propose, send } from './core/broadcast.js';
 import { changeMembership, reviewLeadership, transferLeadership } from './core/configuration.js';
@@ -62,25 +61,25 @@ export type ZabCore = ConsensusCore<ZabMessage, ZabStatus>;
  * 2011), with the election and the synchronisation of ZooKeeper.
  */
 export function createZab(options: ZabOptions): ZabCore {
-  reportUnknownOptions('createZab', options, [
-    'id',
-    'electionTicks',
-    'membership',
-    'recovered',
-    'seed',
-    'heartbeatTicks',
-    'leaseDriftBound',
-    'forwardProposals',
-    'maxBytesPerMessage',
-    'maxInflightMessages',
-    'maxInflightBytes',
-    'maxUncommittedBytes',
-    'maxCommandBytes',
-    'maxApplyingBytes',
-    'maxPendingReads',
-    'weights',
-    'groups',
-  ]);
+  optionNames('createZab', options, {
+    id: true,
+    electionTicks: true,
+    membership: true,
+    recovered: true,
+    seed: true,
+    heartbeatTicks: true,
+    leaseDriftBound: true,
+    forwardProposals: true,
+    maxBytesPerMessage: true,
+    maxInflightMessages: true,
+    maxInflightBytes: true,
+    maxUncommittedBytes: true,
+    maxCommandBytes: true,
+    maxApplyingBytes: true,
+    maxPendingReads: true,
+    weights: true,
+    groups: true,
+  });
   return new Zab(new ZabState(checkOptions(options)));
 }
 

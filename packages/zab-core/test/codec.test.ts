@@ -1,6 +1,6 @@
 import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { zabCodec, type ZabMessage } from '@quorate/zab-core';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';

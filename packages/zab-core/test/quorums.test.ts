@@ -1,5 +1,5 @@
 import { createZab } from '@quorate/zab-core';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Quorums } from '../src/core/quorums.js';
 import { Net } from './net.js';

@@ -20,7 +20,6 @@ import {
   AbortWatch,
   CLOSE_GRACE_MS,
   drainOption,
-  reportUnknownOptions,
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -255,7 +254,7 @@ class TwoPhaseManager implements TransactionManager {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
-    reportUnknownOptions('TransactionManager.close', options, ['drainMs']);
+    optionNames('TransactionManager.close', options ?? {}, { drainMs: true });
     this.#closing ??= this.#close(drainOption(options?.drainMs));
     await this.#closing;
   }

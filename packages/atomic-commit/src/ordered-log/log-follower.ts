@@ -18,7 +18,6 @@ import {
   drainOption,
   type Loop,
   OVERDUE_MS,
-  reportUnknownOptions,
   startLoop,
   type Turn,
 } from '@quorate/runtime/internal';
@@ -147,7 +146,7 @@ class Follower implements LogFollower {
   }
 
   async reached(index: number, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('LogFollower.reached', options, ['signal']);
+    optionNames('LogFollower.reached', options, { signal: true });
     const { signal } = options;
     if (this.#position >= index) return;
     const { promise, resolve } = deferred();
@@ -167,7 +166,7 @@ class Follower implements LogFollower {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
-    reportUnknownOptions('LogFollower.close', options, ['drainMs']);
+    optionNames('LogFollower.close', options ?? {}, { drainMs: true });
     const drainMs = drainOption(options?.drainMs);
     this.#closed.abort(
       new AtomicCommitError('FOLLOWER_CLOSED', 'this follower is closed; wait at another one'),

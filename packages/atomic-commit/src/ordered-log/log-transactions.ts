@@ -10,12 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  drainOption,
-  reportUnknownOptions,
-  settleWithin,
-  warnOfJsonChanges,
-} from '@quorate/runtime/internal';
+import { drainOption, settleWithin, warnOfJsonChanges } from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from '../core/log-format.js';
 import { markKey } from '../core/log-state.js';
 import { ConflictBackoff } from './conflict-backoff.js';
@@ -115,7 +110,7 @@ class LogClient implements LogTransactions {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
-    reportUnknownOptions('LogTransactions.close', options, ['drainMs']);
+    optionNames('LogTransactions.close', options ?? {}, { drainMs: true });
     const drainMs = drainOption(options?.drainMs);
     const closing = this.#session?.then((session) => session.close());
     this.#session = undefined;

@@ -25,7 +25,6 @@ import {
   describeValue,
   drainOption,
   HealthTracker,
-  reportUnknownOptions,
   settleWithin,
   withDeadline,
   worstHealth,
@@ -85,7 +84,7 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
   });
   let closing: Promise<void> | undefined;
   const close: ServedParticipant['close'] = async (given) => {
-    reportUnknownOptions('ServedParticipant.close', given, ['drainMs']);
+    optionNames('ServedParticipant.close', given ?? {}, { drainMs: true });
     return (closing ??= server.close(drainOption(given?.drainMs)));
   };
   return Object.assign(() => void close({ drainMs: 0 }), { close, health: () => server.health() });

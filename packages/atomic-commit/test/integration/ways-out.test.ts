@@ -17,7 +17,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { testSeeds } from '@quorate/simulator';
 import { migrate, type SqlConnection, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Bank, newBank, uniqueName } from './bank.fixture.js';
 

@@ -12,6 +12,7 @@ import {
   type Health,
   identifierOption,
   InvalidOptionError,
+  optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
@@ -20,7 +21,6 @@ import {
   drainOption,
   exceedsAsJson,
   ValueChanges,
-  reportUnknownOptions,
   withDeadline,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -243,7 +243,7 @@ export function createBroker<T extends object = Topics>(
     health: () =>
       worstHealth(publishes.health(), driver.health?.(), ...[...subscriptions].map((one) => one.health())),
     async declare(topics, group, options = {}) {
-      reportUnknownOptions('Broker.declare', options, ['orderBy']);
+      optionNames('Broker.declare', options, { orderBy: true });
       const { orderBy } = options;
       checkConnected();
       const names = topicsOption(topics);
@@ -274,7 +274,7 @@ export function createBroker<T extends object = Topics>(
       return known.with((await driver.groups?.()) ?? []);
     },
     close: (options = {}) => {
-      reportUnknownOptions('Broker.close', options, ['drainMs']);
+      optionNames('Broker.close', options, { drainMs: true });
       const { drainMs } = options;
       return (closed ??= close(drainOption(drainMs)));
     },

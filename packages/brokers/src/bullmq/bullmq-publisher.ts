@@ -4,7 +4,7 @@
  * @packageDocumentation
  */
 import type { Message, PublishBatch, Topics } from '@quorate/outbox';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 
 /** The method of a `Queue` of `bullmq` that the publisher calls. */
 export interface JobQueue {
@@ -29,7 +29,7 @@ export function bullmqPublisher<T extends object = Topics>(
   queue: JobQueue,
   options: BullmqPublisherOptions<T> = {},
 ): PublishBatch<T> {
-  reportUnknownOptions('bullmqPublisher', options, ['job']);
+  optionNames('bullmqPublisher', options, { job: true });
   const { job } = options;
   return async (messages) => {
     const jobs = messages.map((message) => ({

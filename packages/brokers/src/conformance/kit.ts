@@ -4,8 +4,7 @@
  * @packageDocumentation
  */
 import type { ReceivedMessage, Subscription } from '@quorate/brokers';
-import { abortable, deferred } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { abortable, deferred, optionNames } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './context.js';
 import { fullServerCheck } from './full-server.js';
@@ -373,15 +372,15 @@ const checks: readonly Check[] = [
 
 /** Defines one test for each check that every broker must pass. Import it in a test of your adapter. */
 export function conformance(options: ConformanceOptions): void {
-  reportUnknownOptions('conformance', options, [
-    'name',
-    'setup',
-    'runner',
-    'restarts',
-    'cluster',
-    'limited',
-    'timeoutMs',
-  ]);
+  optionNames('conformance', options, {
+    name: true,
+    setup: true,
+    runner: true,
+    restarts: true,
+    cluster: true,
+    limited: true,
+    timeoutMs: true,
+  });
   const { name, runner, restarts = true, cluster = false, limited = false, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
     for (const check of [...checks, ...groupChecks, ...memberChecks, ...(limited ? [fullServerCheck] : [])]) {

@@ -1,6 +1,5 @@
 import type { PublishOutcome, Topics } from '@quorate/outbox';
-import { type Deferred, deferred } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { type Deferred, deferred, optionNames } from '@quorate/runtime';
 import { type Broker, type BrokerOptions, createBroker } from '../broker/broker.js';
 import type {
   BrokerDriver,
@@ -29,7 +28,13 @@ interface Group {
  * process is.
  */
 export function memoryBroker<T extends object = Topics>(options: BrokerOptions = {}): Broker<T> {
-  reportUnknownOptions('memoryBroker', options, ['namespace', 'timeoutMs', 'runtime', 'onError', 'logger']);
+  optionNames('memoryBroker', options, {
+    namespace: true,
+    timeoutMs: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
   return createBroker<T>(new MemoryDriver(), options);
 }
 

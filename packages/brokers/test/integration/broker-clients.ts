@@ -18,17 +18,17 @@ let members = 0;
 
 export const brokers = {
   async rabbitmq(url: string, leaseMs: number): Promise<Opened> {
-    const { connect } = await import('amqplib-newest');
+    const { connect } = await import('amqplib');
     return { broker: rabbitmqBroker(() => connect(url), { ...QUIET, leaseMs }) };
   },
   async redis(url: string, leaseMs: number): Promise<Opened> {
-    const { Redis } = await import('ioredis-newest');
+    const { Redis } = await import('ioredis');
     const redis = new Redis(url, { retryStrategy: () => 50, maxRetriesPerRequest: null });
     redis.on('error', () => undefined);
     return { broker: redisBroker(redis, { ...QUIET, leaseMs }), end: () => redis.disconnect() };
   },
   async redisCluster(url: string, leaseMs: number): Promise<Opened> {
-    const { Cluster } = await import('ioredis-newest');
+    const { Cluster } = await import('ioredis');
     const redis = new Cluster([url]).on('error', () => undefined);
     return {
       broker: redisBroker(redis, { ...QUIET, leaseMs, prefix: '{shop}' }),
@@ -49,7 +49,7 @@ export const brokers = {
     };
   },
   async mqtt(url: string, leaseMs: number): Promise<Opened> {
-    const { connect } = await import('mqtt-newest');
+    const { connect } = await import('mqtt');
     const options = { ...QUIET, leaseMs, awaitSave: true, member: `worker-${++members}` };
     return { broker: mqttBroker((given) => connect(url, given), options) };
   },

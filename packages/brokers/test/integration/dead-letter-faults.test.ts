@@ -3,8 +3,8 @@
 import type { Broker } from '@quorate/brokers';
 import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';
 import { freshDatabase, service } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
-import { connectAsync } from 'mqtt-newest';
+import { connect } from 'amqplib';
+import { connectAsync } from 'mqtt';
 import { expect, it, onTestFinished } from 'vitest';
 import { brokers } from './broker-clients.js';
 import { message, NEVER, newName } from './broker-messages.js';

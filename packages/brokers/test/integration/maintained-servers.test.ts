@@ -10,7 +10,7 @@ import { inboxSchema, outboxSchema } from '@quorate/outbox';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { isolated } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 import Database from 'better-sqlite3';
 import { it } from 'vitest';
 import { message, NEVER, UNKNOWN } from './broker-messages.js';

@@ -5,7 +5,7 @@ import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';
 import { describeError } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
-import { connect, connectAsync, type IClientOptions, type MqttClient } from 'mqtt-newest';
+import { connect, connectAsync, type IClientOptions, type MqttClient } from 'mqtt';
 import { expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed } from './broker-messages.js';
 

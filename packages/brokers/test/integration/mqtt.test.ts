@@ -4,7 +4,7 @@ import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';
 import type { Message } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
-import { connect, connectAsync } from 'mqtt-newest';
+import { connect, connectAsync } from 'mqtt';
 import { expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';

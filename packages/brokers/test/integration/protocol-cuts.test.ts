@@ -6,7 +6,7 @@ import { createInbox, createRelay } from '@quorate/outbox';
 import type { SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { service } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 import pg from 'pg';
 import { expect, it } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';

@@ -4,7 +4,7 @@ import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rab
 import { errorCode } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';

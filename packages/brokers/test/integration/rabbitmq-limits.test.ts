@@ -2,7 +2,7 @@
 import type { Broker } from '@quorate/brokers';
 import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rabbitmq';
 import { service } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 import { expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';

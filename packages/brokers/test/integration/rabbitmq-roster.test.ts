@@ -5,7 +5,7 @@ import { inboxSchema, outboxSchema } from '@quorate/outbox';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { service } from '@quorate/testing';
-import { connect, type Options } from 'amqplib-newest';
+import { connect, type Options } from 'amqplib';
 import Database from 'better-sqlite3';
 import { expect, it, onTestFinished } from 'vitest';
 import { newName } from './broker-messages.js';

@@ -8,7 +8,7 @@ import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rab
 import { deferred, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
-import { connect } from 'amqplib-newest';
+import { connect } from 'amqplib';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';

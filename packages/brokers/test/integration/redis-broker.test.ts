@@ -4,7 +4,7 @@ import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
 import { Redis as OlderRedis } from 'ioredis';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';

@@ -2,7 +2,7 @@
 import { redisBroker, type RedisBrokerOptions } from '@quorate/brokers/redis';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, placed } from './broker-messages.js';

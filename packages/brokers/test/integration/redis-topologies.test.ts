@@ -2,7 +2,7 @@
 import { conformance } from '@quorate/brokers/conformance';
 import { redisBroker } from '@quorate/brokers/redis';
 import { startRedisCluster, startRedisSentinel } from '@quorate/testing';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { describe, it } from 'vitest';
 import { brokers, type Opened } from './broker-clients.js';
 

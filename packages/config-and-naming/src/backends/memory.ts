@@ -1,5 +1,4 @@
-import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Backend } from '../contract.js';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
@@ -7,7 +6,7 @@ import { LocalStore } from './local-store.js';
 
 /** Keeps everything in this process: for tests, and for parts of one process that share their configuration. */
 export function memoryBackend(options: { readonly runtime?: Runtime } = {}): Backend {
-  reportUnknownOptions('memoryBackend', options, ['runtime']);
+  optionNames('memoryBackend', options, { runtime: true });
   const store = new LocalStore(options.runtime ?? systemRuntime);
   return {
     name: 'memory',

@@ -10,7 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, reportUnknownOptions, warnOfJsonChanges, worstHealth } from '@quorate/runtime/internal';
+import { drainOption, warnOfJsonChanges, worstHealth } from '@quorate/runtime/internal';
 import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
 import type { Backend, WatchEvent } from '../contract.js';
 import { checkTtl } from '../core/checked-writes.js';
@@ -186,7 +186,7 @@ class FollowedNaming implements Naming {
   }
 
   pick(service: string, options: PickOptions = {}): Instance | undefined {
-    reportUnknownOptions('Naming.pick', options, ['zone', 'key', 'strategy']);
+    optionNames('Naming.pick', options, { zone: true, key: true, strategy: true });
     return this.#balancers.get(service)?.pick(this.lookup(service), options, this.#runtime.random());
   }
 
@@ -206,7 +206,7 @@ class FollowedNaming implements Naming {
     service: string,
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<readonly Instance[], void, undefined> {
-    reportUnknownOptions('Naming.watch', options, ['signal']);
+    optionNames('Naming.watch', options, { signal: true });
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
     let last: readonly Instance[] | undefined;
     while (!stop.aborted) {
@@ -222,7 +222,7 @@ class FollowedNaming implements Naming {
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
-    reportUnknownOptions('Naming.close', options, ['drainMs']);
+    optionNames('Naming.close', options ?? {}, { drainMs: true });
     const drainMs = drainOption(options?.drainMs);
     this.#stop.abort();
     const leaving = [...this.#registrations].map((registration) => registration.close({ drainMs }));

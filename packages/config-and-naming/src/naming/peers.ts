@@ -1,6 +1,5 @@
 // The registry as the source of addresses for a link of `@quorate/transport`.
-import { errorReporter, type ErrorReportOptions, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { errorReporter, type ErrorReportOptions, optionNames, systemRuntime } from '@quorate/runtime';
 import type { Naming } from './naming.js';
 
 /** The part of a TCP link of `@quorate/transport` that is used. */
@@ -18,7 +17,7 @@ export function followPeers(
   service: string,
   options: ErrorReportOptions = {},
 ): void {
-  reportUnknownOptions('followPeers', options, ['onError', 'logger']);
+  optionNames('followPeers', options, { onError: true, logger: true });
   const report = errorReporter(systemRuntime, options);
   let peers = new Map<string, string>();
   const use = (next: Map<string, string>): boolean => {

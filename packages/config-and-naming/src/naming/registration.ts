@@ -1,4 +1,4 @@
-import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
+import { type ErrorReporter, type Health, optionNames, randomId, type Runtime } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   drainOption,
@@ -6,7 +6,6 @@ import {
   Lease,
   type Loop,
   renewalSchedule,
-  reportUnknownOptions,
   startLoop,
   withDeadline,
   worstHealth,
@@ -114,7 +113,7 @@ export class KeptRegistration implements Registration {
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
-    reportUnknownOptions('Registration.close', options, ['drainMs']);
+    optionNames('Registration.close', options ?? {}, { drainMs: true });
     await (this.#closing ??= this.#close(drainOption(options?.drainMs)));
   }
 

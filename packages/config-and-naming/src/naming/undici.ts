@@ -1,7 +1,7 @@
 // Service names as hosts, for undici and for every `fetch` that takes a dispatcher.
 import type { Naming, PickOptions } from '@quorate/config-and-naming';
 import type { Dispatcher } from 'undici';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 
 /**
  * Makes a dispatcher of undici 7 that calls services by name: `new Agent().compose(serviceInterceptor(naming))`. Hosts that
@@ -13,7 +13,7 @@ export function serviceInterceptor(
   naming: Pick<Naming, 'acquire'>,
   options: PickOptions = {},
 ): Dispatcher.DispatcherComposeInterceptor {
-  reportUnknownOptions('serviceInterceptor', options, ['zone', 'key', 'strategy']);
+  optionNames('serviceInterceptor', options, { zone: true, key: true, strategy: true });
   return (dispatch) => (request, handler) => {
     const call =
       request.origin === undefined ? undefined : naming.acquire(new URL(request.origin).hostname, options);

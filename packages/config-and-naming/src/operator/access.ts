@@ -1,5 +1,5 @@
 import { InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import { isIdentifier, reportUnknownOptions } from '@quorate/runtime/internal';
+import { isIdentifier } from '@quorate/runtime/internal';
 import { auditWrite } from './audit.js';
 import { entryOf } from '../mirror/bounded-backend.js';
 import type { Backend } from '../contract.js';
@@ -23,7 +23,7 @@ export async function grantAccess(
   grant: Grant,
   options: AccessOptions = {},
 ): Promise<string> {
-  reportUnknownOptions('grantAccess', options, ['author', 'runtime']);
+  optionNames('grantAccess', options, { author: true, runtime: true });
   const { name, role, namespaces } = optionNames('grant', grant, {
     name: true,
     role: true,
@@ -48,7 +48,7 @@ export async function revokeAccess(
   name: string,
   options: AccessOptions = {},
 ): Promise<void> {
-  reportUnknownOptions('revokeAccess', options, ['author', 'runtime']);
+  optionNames('revokeAccess', options, { author: true, runtime: true });
   await backend.publish([
     { key: accessKey(nameOption('name', name)), value: null },
     auditWrite({ action: 'revoke', subject: name, detail: 'all access' }, options),

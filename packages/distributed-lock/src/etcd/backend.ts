@@ -15,12 +15,13 @@ import {
   abortable,
   InvalidOptionError,
   numberOption,
+  optionNames,
   QuorateError,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import type { Etcd3, IKeyValue, ITxnRequest, ITxnResponse } from 'etcd3';
-import { reportIgnoredNamespace, reportUnknownOptions } from '@quorate/runtime/internal';
+import { reportIgnoredNamespace } from '@quorate/runtime/internal';
 import { holdersOf } from '../core/etcd-queue.js';
 import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
@@ -66,7 +67,7 @@ export type { EtcdBackendOptions };
  * a snapshot takes revisions back, unless it bumps them: a client then refuses fences below a revision that it has seen.
  */
 export function etcdBackend(options: EtcdBackendOptions): LockBackend {
-  reportUnknownOptions('etcdBackend', options, ['client', 'prefix', 'timeoutMs', 'runtime']);
+  optionNames('etcdBackend', options, { client: true, prefix: true, timeoutMs: true, runtime: true });
   return new EtcdBackend(options);
 }
 

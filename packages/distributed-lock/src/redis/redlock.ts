@@ -15,10 +15,10 @@ import {
   describeError,
   InvalidOptionError,
   numberOption,
+  optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { clientOption, warnOfIgnoredPrefix } from './client.js';
 import type { NodeRedisClient, RedisServerClient } from './contract.js';
 import { prefixOption } from './options.js';
@@ -84,7 +84,7 @@ export function redlockBackend(
   clients: readonly (RedisServerClient | NodeRedisClient)[],
   options: RedlockOptions = {},
 ): LockBackend {
-  reportUnknownOptions('redlockBackend', options, ['prefix', 'nodeTimeoutMs', 'runtime']);
+  optionNames('redlockBackend', options, { prefix: true, nodeTimeoutMs: true, runtime: true });
   return new RedlockBackend(clients, options);
 }
 

@@ -1,7 +1,7 @@
 import type { LockBackend, LockCapabilities } from '@quorate/distributed-lock';
 import { LockBackendError } from '@quorate/distributed-lock';
-import { identifierOption } from '@quorate/runtime';
-import { describeValue, reportUnknownOptions } from '@quorate/runtime/internal';
+import { identifierOption, optionNames } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
 import { namedLockId } from '../core/advisory-id.js';
 import type { SessionDialect, SessionOperation } from './pinned-session.js';
@@ -140,7 +140,7 @@ async function checkCluster(connection: SqlConnection): Promise<void> {
  * server, with `LockBackendError`. Locks are lost at their next renewal when their server becomes read-only.
  */
 export function namedLockBackend(db: SqlDatabase, options: NamedLocksOptions = {}): LockBackend {
-  reportUnknownOptions('namedLockBackend', options, ['scope', 'timeoutMs', 'graceMs', 'runtime']);
+  optionNames('namedLockBackend', options, { scope: true, timeoutMs: true, graceMs: true, runtime: true });
   const scope = identifierOption('scope', options.scope ?? 'quorate-lock');
   const kind = {
     name: 'named-locks',

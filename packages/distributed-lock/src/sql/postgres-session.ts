@@ -1,5 +1,5 @@
 import { type LockBackend, LockBackendError, type LockCapabilities } from '@quorate/distributed-lock';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { type SqlConnection, type SqlDatabase, type SqlResult, toSafeInteger } from '@quorate/sql';
 import { checkEngine, engineOf } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
@@ -149,7 +149,7 @@ function numbers({ rows }: SqlResult<Result>): (number | undefined)[] {
  * and frees nothing in a statement that does not find its mark.
  */
 export function sessionLockBackend(db: SqlDatabase, options: SessionLocksOptions = {}): LockBackend {
-  reportUnknownOptions('sessionLockBackend', options, ['timeoutMs', 'graceMs', 'runtime']);
+  optionNames('sessionLockBackend', options, { timeoutMs: true, graceMs: true, runtime: true });
   const kind = {
     name: 'session-locks',
     dialect: 'postgres',

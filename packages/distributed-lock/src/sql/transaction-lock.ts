@@ -1,6 +1,5 @@
 import { LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
-import { InvalidOptionError, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { checkEngine, engineNamed, lockKeyOf, rowsWith, transactionOption } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
@@ -38,7 +37,7 @@ export async function transactionLock(
   key: string,
   options: TransactionLockOptions = {},
 ): Promise<void> {
-  reportUnknownOptions('transactionLock', options, ['waitMs', 'shared']);
+  optionNames('transactionLock', options, { waitMs: true, shared: true });
   transactionOption('tx', tx, 'postgres');
   const id = advisoryId(lockKeyOf(tx, sqlKeyOption(key)));
   const { waitMs, shared = false } = options;

@@ -13,7 +13,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
 import { GlideClient } from '@valkey/valkey-glide';
 import { Redis } from 'ioredis';
-import { Redis as NewestIoredis } from 'ioredis-newest';
+import { Redis as NewestIoredis } from 'ioredis';
 import OldestIoredis from 'ioredis-oldest';
 import { Redis as Valkey } from 'iovalkey';
 import { createClient } from 'redis';

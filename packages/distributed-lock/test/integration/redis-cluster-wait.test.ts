@@ -3,7 +3,7 @@ import { createLocks, type Lease } from '@quorate/distributed-lock';
 import { redisBackend, type RedisClient } from '@quorate/distributed-lock/redis';
 import { type Instance, isolated, type RedisCluster, startRedisCluster } from '@quorate/testing';
 import { Cluster, Redis } from 'ioredis';
-import { Cluster as NewestCluster } from 'ioredis-newest';
+import { Cluster as NewestCluster } from 'ioredis';
 import OldestIoredis from 'ioredis-oldest';
 import { Cluster as ValkeyCluster } from 'iovalkey';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';

@@ -7,7 +7,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase } from '@quorate/testing';
 import { createRequire } from 'node:module';
 import type { createPool } from 'mysql2/promise';
-import { createPool as createNewestPool } from 'mysql2-newest/promise';
+import { createPool as createNewestPool } from 'mysql2/promise';
 import { createPool as createOldestPool } from 'mysql2-oldest/promise';
 import { Pool } from 'pg';
 import { expect, it } from 'vitest';

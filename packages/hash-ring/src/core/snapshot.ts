@@ -1,5 +1,5 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { isBytes, isIdentifier, reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import { isBytes, isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { PlacementNode } from '../placement.js';
 import { compareIds, isWeight } from './members.js';
@@ -61,7 +61,7 @@ export function readSnapshot<P>(
   options: DecodeOptions,
   readParameters: (reader: ByteReader, nodes: readonly PlacementNode[]) => P,
 ): { readonly state: PlacementState; readonly parameters: P } {
-  reportUnknownOptions('decoding a placement', options, ['hash']);
+  optionNames('decoding a placement', options, { hash: true });
   if (!isBytes(bytes)) throw new InvalidOptionError('bytes', bytes, 'a Uint8Array');
   const end = bytes.length - CHECK_BYTES;
   const reader = new ByteReader(bytes.subarray(0, Math.max(0, end)));

@@ -1,5 +1,4 @@
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import type { Key, PickOptions, Placement, PlacementChange, PlacementNode } from '../placement.js';
 import type { HashFunction } from './hash-function.js';
@@ -84,7 +83,7 @@ export abstract class TokenPlacement implements Placement {
   }
 
   pickToken(token: number, n: number, options?: PickOptions): string[] {
-    reportUnknownOptions('Placement.pick', options, ['exclude', 'distinctZones', 'distinctRacks']);
+    optionNames('Placement.pick', options ?? {}, { exclude: true, distinctZones: true, distinctRacks: true });
     if (token >>> 0 !== token) {
       throw new InvalidOptionError('token', token, 'an unsigned integer of 32 bits');
     }

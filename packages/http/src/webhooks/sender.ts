@@ -12,12 +12,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  backoffDelayMs,
-  backoffOptions,
-  reportUnknownOptions,
-  withDeadline,
-} from '@quorate/runtime/internal';
+import { backoffDelayMs, backoffOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { askingForLimitStore, databaseOption, DIALECTS, limitStoreOf } from '@quorate/sql/internal';
 import { addressGuard } from './address-guard.js';
@@ -127,7 +122,7 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
     if (given !== undefined) functionOption(name, given);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 15_000, { min: 1, max: HOUR_MS });
   const limit = integerOption('concurrencyPerEndpoint', options.concurrencyPerEndpoint ?? 4, { min: 1 });
-  reportUnknownOptions('backoff', options.backoff, ['minMs', 'maxMs', 'factor', 'jitter']);
+  optionNames('backoff', options.backoff ?? {}, { minMs: true, maxMs: true, factor: true, jitter: true });
   const backoff = backoffOptions(options.backoff, { minMs: 5_000, maxMs: 12 * HOUR_MS });
   const { maxAttempts = 25, db } = options;
   const tls = { secureContext: createSecureContext(options.tls) };

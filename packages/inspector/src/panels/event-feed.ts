@@ -2,11 +2,12 @@ import { inspect } from 'node:util';
 import {
   describeError,
   integerOption,
+  optionNames,
   type Runtime,
   subscribeToAllEvents,
   systemRuntime,
 } from '@quorate/runtime';
-import { isError, reportUnknownOptions, redacted } from '@quorate/runtime/internal';
+import { isError, redacted } from '@quorate/runtime/internal';
 import type { Panel, PanelPage, PageRequest, PanelRow } from '../panel.js';
 
 /** Options of {@link eventFeed}. */
@@ -31,7 +32,7 @@ interface FeedEvent {
  * lead, requests, messages and sagas that failed. It hears every channel `quorate:*` of `node:diagnostics_channel`.
  */
 export function eventFeed(options: EventFeedOptions = {}): Panel {
-  reportUnknownOptions('eventFeed', options, ['perChannel', 'runtime']);
+  optionNames('eventFeed', options, { perChannel: true, runtime: true });
   const perChannel = integerOption('perChannel', options.perChannel ?? 100, { min: 1, max: 10_000 });
   const { runtime = systemRuntime } = options;
   const channels = new Map<string, { count: number; readonly events: FeedEvent[] }>();

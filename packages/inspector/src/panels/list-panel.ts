@@ -1,4 +1,4 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { shown } from '../parts/page-json.js';
 import { type FilterValues, pageFromStart, type PageRequest, type Panel, type PanelPage } from '../panel.js';
 
@@ -10,27 +10,27 @@ export interface ListPanelOptions extends Omit<Panel, 'read' | 'find'> {
 
 /** Makes a panel from a list: adds pages, and a search in cells and details that ignores case. */
 export function listPanel(options: ListPanelOptions): Panel {
-  reportUnknownOptions('listPanel', options, [
-    'list',
-    'name',
-    'columns',
-    'description',
-    'empty',
-    'searchHint',
-    'firstFilters',
-    'queueFilters',
-    'bars',
-    'badge',
-    'charts',
-    'refreshMs',
-    'item',
-    'follow',
-    'report',
-    'measure',
-    'isUsed',
-    'actions',
-    'start',
-  ]);
+  optionNames('listPanel', options, {
+    list: true,
+    name: true,
+    columns: true,
+    description: true,
+    empty: true,
+    searchHint: true,
+    firstFilters: true,
+    queueFilters: true,
+    bars: true,
+    badge: true,
+    charts: true,
+    refreshMs: true,
+    item: true,
+    follow: true,
+    report: true,
+    measure: true,
+    isUsed: true,
+    actions: true,
+    start: true,
+  });
   const { list, ...panel } = options;
   async function find(text: string, request: PageRequest): Promise<PanelPage> {
     const { rows, ...rest } = await list(text, request.filters ?? {});

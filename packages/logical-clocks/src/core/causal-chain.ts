@@ -1,5 +1,4 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import { CausalityError } from '../errors.js';
 import { type CausalEvent, eventOption } from './causal-event.js';
 import { compareHlc } from './hlc.js';
@@ -41,7 +40,7 @@ export function causalChain<T>(
   events: Iterable<CausalEvent<T>>,
   options: { readonly of?: Dot } = {},
 ): CausalChain<T> {
-  reportUnknownOptions('causalChain', options, ['of']);
+  optionNames('causalChain', options, { of: true });
   const { of } = options;
   let lanes = lanesOf([events]);
   if (of !== undefined) {

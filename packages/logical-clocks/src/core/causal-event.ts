@@ -1,5 +1,4 @@
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { Dot } from './dot.js';
 import type { Hlc } from './hlc.js';
@@ -66,7 +65,7 @@ export function decodeEvent<T>(
     readonly maxPayloadBytes?: number;
   } = {},
 ): CausalEvent<T> {
-  reportUnknownOptions('decodeEvent', options, ['maxPayloadBytes']);
+  optionNames('decodeEvent', options, { maxPayloadBytes: true });
   const maxPayloadBytes = integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 2 ** 24);
   const reader = new ByteReader(bytes);
   readHeader(reader, 'event');

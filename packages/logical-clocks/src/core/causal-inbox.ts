@@ -1,5 +1,4 @@
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { CausalBufferFullError, CausalityError } from '../errors.js';
 import type { CounterRange, Dot, MissingEvents } from './dot.js';
 import type { CausalEvent } from './causal-event.js';
@@ -49,7 +48,7 @@ export interface CausalInboxOptions {
 
 /** Creates an empty {@link CausalInbox}. */
 export function createCausalInbox<T>(options: CausalInboxOptions): CausalInbox<T> {
-  reportUnknownOptions('createCausalInbox', options, ['maxBuffered', 'delivered']);
+  optionNames('createCausalInbox', options, { maxBuffered: true, delivered: true });
   const maxBuffered = integerOption('maxBuffered', options.maxBuffered);
   return new Inbox<T>(maxBuffered, options.delivered ?? VersionVector.empty);
 }

@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import { CounterExhaustedError, LamportJumpError } from '../errors.js';
 import { compareNodes, type NodeId } from './node-id.js';
 
@@ -39,7 +38,7 @@ export interface LamportOptions {
  * Creates a Lamport clock that starts at `start`. Its state is one integer: store `now()` to continue after a restart.
  */
 export function createLamport(options: LamportOptions = {}): LamportClock {
-  reportUnknownOptions('createLamport', options, ['start', 'maxJump']);
+  optionNames('createLamport', options, { start: true, maxJump: true });
   let time = integerOption('start', options.start ?? 0);
   const maxJump = integerOption('maxJump', options.maxJump ?? 2 ** 32, { min: 1 });
   const advanceFrom = (latest: number): number => {

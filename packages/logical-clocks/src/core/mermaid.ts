@@ -1,10 +1,10 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import type { CausalChain } from './causal-chain.js';
 import { type DrawOptions, layOut, nameOf } from './layout.js';
 
 /** Draws the chain as a Mermaid flowchart: a subgraph for each node, and dashed boxes for missing causes. */
 export function toMermaid<T>(chain: CausalChain<T>, options: DrawOptions<T> = {}): string {
-  reportUnknownOptions('toMermaid', options, ['label', 'title', 'highlight']);
+  optionNames('toMermaid', options, { label: true, title: true, highlight: true });
   const { places, lanes } = layOut(chain, options);
   const ids = new Map([...places.keys()].map((name, at) => [name, `e${at}`]));
   const idOf = (name: string): string => ids.get(name) ?? '';

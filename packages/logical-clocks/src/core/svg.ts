@@ -1,4 +1,4 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import type { CausalChain, CausalLink } from './causal-chain.js';
 import type { CausalEvent } from './causal-event.js';
 import { type DrawOptions, LANE_HEIGHT, layOut, nameOf, type Place, RADIUS, shorten } from './layout.js';
@@ -25,7 +25,7 @@ text { font: 12px system-ui, -apple-system, "Segoe UI", "DejaVu Sans", sans-seri
  * light or dark theme, and equal chains give equal text.
  */
 export function toSvg<T>(chain: CausalChain<T>, options: DrawOptions<T> = {}): string {
-  reportUnknownOptions('toSvg', options, ['label', 'title', 'highlight']);
+  optionNames('toSvg', options, { label: true, title: true, highlight: true });
   const { places, lanes, left, top, width, height } = layOut(chain, options);
   const out = [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" width="${width}" height="${height}" role="img">`,

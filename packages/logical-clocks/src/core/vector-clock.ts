@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import { type NodeId, nodeOption } from './node-id.js';
 import { MAX_VECTOR_ENTRIES, VersionVector } from './version-vector.js';
 
@@ -35,7 +34,7 @@ export interface VectorClockOptions {
 
 /** Creates a vector clock (Fidge 1988, Mattern 1989). */
 export function createVectorClock(options: VectorClockOptions): VectorClock {
-  reportUnknownOptions('createVectorClock', options, ['node', 'start', 'maxEntries']);
+  optionNames('createVectorClock', options, { node: true, start: true, maxEntries: true });
   const node = nodeOption('node', options.node);
   const maxEntries = integerOption('maxEntries', options.maxEntries ?? MAX_VECTOR_ENTRIES, {
     min: 1,

@@ -1,7 +1,7 @@
-// Lets a program run on NestJS 11: `node --import ./nest-11.mjs …`. The workspace has version 12, except for one package.
+// Lets a program run on NestJS 11: `node --import ./nest-11.mjs …`. The workspace has version 12, except in `@quorate/testing`.
 import { register } from 'node:module';
 
-const from = JSON.stringify(new URL('../../../transport/package.json', import.meta.url).href);
+const from = JSON.stringify(new URL('../../../testing/package.json', import.meta.url).href);
 const hooks = `
   export const resolve = (name, context, next) =>
     next(name, /^@nestjs\\/(common|core|microservices)/.test(name) ? { ...context, parentURL: ${from} } : context);

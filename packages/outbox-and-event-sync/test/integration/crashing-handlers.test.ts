@@ -7,7 +7,7 @@ import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { cuttingRelay, freshDatabase, service } from '@quorate/testing';
 import { connect as connectAmqp } from 'amqplib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Redis } from 'ioredis';
 import pg from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

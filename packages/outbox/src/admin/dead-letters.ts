@@ -1,5 +1,5 @@
-import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
+import { identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { callIn } from '@quorate/sql/internal';
 import type { EventDatabase } from '../database/event-database.js';
@@ -21,7 +21,7 @@ export async function listDead(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: ListDeadOptions = {},
 ): Promise<DeadMessage[]> {
-  reportUnknownOptions('listDead', options, ['topic', 'after', 'limit']);
+  optionNames('listDead', options, { topic: true, after: true, limit: true });
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);

@@ -1,5 +1,4 @@
-import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { choiceOption, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import type { EventDatabase } from '../database/event-database.js';
 import {
@@ -15,15 +14,15 @@ export async function findMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: FindMessagesOptions = {},
 ): Promise<FoundMessage[]> {
-  reportUnknownOptions('findMessages', options, [
-    'id',
-    'state',
-    'topic',
-    'key',
-    'content',
-    'withinMs',
-    'limit',
-  ]);
+  optionNames('findMessages', options, {
+    id: true,
+    state: true,
+    topic: true,
+    key: true,
+    content: true,
+    withinMs: true,
+    limit: true,
+  });
   const { id, state, topic, key } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);
@@ -42,7 +41,7 @@ export async function countMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: { readonly withinMs?: number | undefined } = {},
 ): Promise<MessageCount[]> {
-  reportUnknownOptions('countMessages', options, ['withinMs']);
+  optionNames('countMessages', options, { withinMs: true });
   const withinMs =
     options.withinMs === undefined ? undefined : Math.round(numberOption('withinMs', options.withinMs));
   return adminStoreOf(connection).countMessages(withinMs);

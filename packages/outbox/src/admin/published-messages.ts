@@ -8,7 +8,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions, TimeSlice, wakeSleepers } from '@quorate/runtime/internal';
+import { TimeSlice, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
@@ -41,15 +41,15 @@ export async function findPublished(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly limit?: number | undefined } = {},
 ): Promise<PublishedMessage[]> {
-  reportUnknownOptions('findPublished', options, [
-    'id',
-    'topic',
-    'key',
-    'content',
-    'since',
-    'until',
-    'limit',
-  ]);
+  optionNames('findPublished', options, {
+    id: true,
+    topic: true,
+    key: true,
+    content: true,
+    since: true,
+    until: true,
+    limit: true,
+  });
   const { limit = 100, ...filter } = options;
   const [choice, most] = [choiceOf(filter), integerOption('limit', limit, { min: 1, max: 10_000 })];
   return adminStoreOf(connection).findPublished(choice, most);
@@ -89,18 +89,17 @@ export async function replayPublished(
   db: SqlDatabase<Dialect> | EventDatabase,
   options: ReplayOptions,
 ): Promise<number> {
-  const names = [
-    'id',
-    'topic',
-    'key',
-    'content',
-    'since',
-    'until',
-    'services',
-    'keepIds',
-    'runtime',
-  ] as const;
-  reportUnknownOptions('replayPublished', options, names);
+  optionNames('replayPublished', options, {
+    id: true,
+    topic: true,
+    key: true,
+    content: true,
+    since: true,
+    until: true,
+    services: true,
+    keepIds: true,
+    runtime: true,
+  });
   const { runtime = systemRuntime, services, keepIds, ...filter } = options;
   const choice = choiceOf(filter);
   const groups = services === undefined ? [undefined] : servicesOption(services);

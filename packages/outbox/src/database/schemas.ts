@@ -1,5 +1,4 @@
-import { integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, optionNames } from '@quorate/runtime';
 import type { MigrationSet } from '@quorate/sql';
 import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
@@ -16,7 +15,7 @@ export const LOCK_CLASS = 0x514f4258;
  * refused, as a migration that was changed. PostgreSQL, MySQL, MariaDB and SQLite.
  */
 export function outboxSchemaWith(options: { readonly partitions: number }): MigrationSet {
-  reportUnknownOptions('outboxSchemaWith', options, ['partitions']);
+  optionNames('outboxSchemaWith', options, { partitions: true });
   const partitions = integerOption('partitions', options.partitions, { min: 1, max: 1_024 });
   const fill = (text: string): string => text.replaceAll('{partitions}', String(partitions));
   return {

@@ -1,5 +1,4 @@
-import { identifierOption, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import type { EventDatabase } from '../database/event-database.js';
@@ -81,7 +80,7 @@ export function adminOf(
         .sort((a, b) => (a.name < b.name ? -1 : 1));
     },
     async runs(name, options = {}) {
-      reportUnknownOptions('JobAdmin.runs', options, ['limit']);
+      optionNames('JobAdmin.runs', options, { limit: true });
       const { limit = 20 } = options;
       await hooks?.prepare();
       const most = integerOption('limit', limit, { min: 1, max: KEPT_RUNS });

@@ -6,6 +6,7 @@ import {
   type Health,
   InvalidOptionError,
   linkSignals,
+  optionNames,
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
@@ -13,7 +14,6 @@ import {
   drainOption,
   HealthTracker,
   type Loop,
-  reportUnknownOptions,
   settleWithin,
   startLoop,
   type Turn,
@@ -139,7 +139,7 @@ class LogRelay<T extends object> implements Relay {
   }
 
   async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('Relay.start', options, ['signal']);
+    optionNames('Relay.start', options, { signal: true });
     const { signal } = options;
     if (this.#state !== 'new') throw new RelayStateError(this.#state);
     signal?.throwIfAborted();
@@ -202,7 +202,7 @@ class LogRelay<T extends object> implements Relay {
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('Relay.close', options, ['drainMs']);
+    optionNames('Relay.close', options, { drainMs: true });
     return (this.#closed ??= this.#close(drainOption(options.drainMs)));
   }
 

@@ -20,6 +20,7 @@ import {
   type Health,
   InvalidOptionError,
   linkSignals,
+  optionNames,
   type QueueStatus,
 } from '@quorate/runtime';
 import {
@@ -32,7 +33,6 @@ import {
   type Loop,
   type QueueWatch,
   renewalSchedule,
-  reportUnknownOptions,
   SerialQueue,
   settleWithin,
   wakeSleepers,
@@ -139,7 +139,7 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
   }
 
   async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    reportUnknownOptions('Relay.start', options, ['signal']);
+    optionNames('Relay.start', options, { signal: true });
     if (SHOWN_AS[this.#state] !== 'new') throw new RelayStateError(SHOWN_AS[this.#state]);
     options.signal?.throwIfAborted();
     this.#state = 'starting';
@@ -230,7 +230,7 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('Relay.close', options, ['drainMs']);
+    optionNames('Relay.close', options, { drainMs: true });
     const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
     return this.#closed;

@@ -17,7 +17,6 @@ import {
   type Loop,
   QueueWatch,
   type QueueWatchOptions,
-  reportUnknownOptions,
   startLoop,
   type Turn,
   worstHealth,
@@ -92,7 +91,7 @@ export function schedulesOn<T extends object>(
     nextDueMs: () => poller.nextDueMs(),
     health: () => poller.health(),
     close(limits = {}) {
-      reportUnknownOptions('Schedules.close', limits, ['drainMs']);
+      optionNames('Schedules.close', limits, { drainMs: true });
       return poller.close(drainOption(limits.drainMs));
     },
     [Symbol.asyncDispose]: () => poller.close(drainOption(undefined)),

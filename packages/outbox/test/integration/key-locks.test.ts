@@ -1,7 +1,7 @@
 // @tier slow
 import { createHash } from 'node:crypto';
 import { isLockTimeout, type SqlTransaction, type Dialect } from '@quorate/sql';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
 import { gate } from './support.js';

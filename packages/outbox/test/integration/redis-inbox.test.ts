@@ -2,7 +2,7 @@ import type { KeyGap } from '@quorate/outbox';
 import { redisInbox } from '@quorate/outbox/redis';
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { afterAll, expect, it } from 'vitest';
 
 const redis = new Redis(await service('redis'));

@@ -1,6 +1,5 @@
 import type { Entry, EntryKind, Index } from '@quorate/durable-log';
-import { identifierOption, integerOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { MessageCodec } from '../contract.js';
 import type { CommandRefusal } from './forwarding.js';
@@ -39,7 +38,7 @@ export function createCodec<M extends { readonly type: string }>(
   format: WireFormat<M>,
   options: CodecOptions,
 ): MessageCodec<M> {
-  reportUnknownOptions('the codec', options, ['group', 'maxItems']);
+  optionNames('the codec', options, { group: true, maxItems: true });
   const group = identifierOption('group', options.group);
   const maxItems = integerOption('maxItems', options.maxItems ?? 65_536, { min: 1 });
   const { protocol, name, types } = format;

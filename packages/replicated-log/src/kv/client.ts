@@ -1,6 +1,5 @@
 import type { CallOptions, ReadLevel, ReplicatedLog, Session } from '@quorate/replicated-log';
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import {
   encodeKvCommand,
   encodeKvTransaction,
@@ -60,7 +59,7 @@ export function createKvClient(
     (session ?? log).propose(encodeKvCommand(command), callOf(options));
   return {
     async put(key, value, options = {}) {
-      reportUnknownOptions('KvClient.put', options, ['ttlMs', 'timeoutMs', 'signal', 'ifVersion']);
+      optionNames('KvClient.put', options, { ttlMs: true, timeoutMs: true, signal: true, ifVersion: true });
       const bytes = typeof value === 'string' ? Buffer.from(value) : value;
       const ttl =
         options.ttlMs === undefined ? {} : { ttlMs: integerOption('ttlMs', options.ttlMs, { min: 1 }) };
@@ -70,17 +69,23 @@ export function createKvClient(
       );
     },
     async delete(key, options = {}) {
-      reportUnknownOptions('KvClient.delete', options, ['timeoutMs', 'signal', 'ifVersion']);
+      optionNames('KvClient.delete', options, { timeoutMs: true, signal: true, ifVersion: true });
       return write({ type: 'delete', key: checkKey(key), ...conditionOf(options) }, options);
     },
     async get(key, options = {}) {
-      reportUnknownOptions('KvClient.get', options, ['level', 'timeoutMs', 'signal']);
+      optionNames('KvClient.get', options, { level: true, timeoutMs: true, signal: true });
       const { level = 'linearizable' } = options;
       const [found] = await log.read({ type: 'get', key: checkKey(key) }, level, callOf(options));
       return found?.[1];
     },
     async list(prefix, options = {}) {
-      reportUnknownOptions('KvClient.list', options, ['after', 'limit', 'level', 'timeoutMs', 'signal']);
+      optionNames('KvClient.list', options, {
+        after: true,
+        limit: true,
+        level: true,
+        timeoutMs: true,
+        signal: true,
+      });
       const { level = 'linearizable', after } = options;
       const limit = integerOption('limit', options.limit ?? 1_000, { min: 1 });
       return log.read(

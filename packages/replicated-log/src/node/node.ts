@@ -1,6 +1,6 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
-import { describeValue, drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
+import { type Health, InvalidOptionError, numberOption, optionNames, randomId } from '@quorate/runtime';
+import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
 import { ClusterClock } from './cluster-clock.js';
@@ -229,7 +229,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
-    reportUnknownOptions('ReplicatedLog.propose', options, ['timeoutMs', 'signal']);
+    optionNames('ReplicatedLog.propose', options, { timeoutMs: true, signal: true });
     this.#machine.check(data);
     const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
     if (outcome.kind === 'result') return outcome.result;
@@ -237,7 +237,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async read(query: Q, level: ReadLevel, options: CallOptions = {}): Promise<A> {
-    reportUnknownOptions('ReplicatedLog.read', options, ['timeoutMs', 'signal']);
+    optionNames('ReplicatedLog.read', options, { timeoutMs: true, signal: true });
     if (level === 'stale') this.#assertRunning();
     else {
       const id = this.#nextId();
@@ -247,7 +247,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async openSession(options: SessionOptions = {}): Promise<Session<R>> {
-    reportUnknownOptions('ReplicatedLog.openSession', options, ['ttlMs', 'timeoutMs', 'signal']);
+    optionNames('ReplicatedLog.openSession', options, { ttlMs: true, timeoutMs: true, signal: true });
     if (!this.#hasSessions) {
       throw new InvalidOptionError('stateMachine.results', undefined, 'given, for sessions to be of use');
     }
@@ -270,7 +270,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
-    reportUnknownOptions('ReplicatedLog.changeMembership', options, ['timeoutMs', 'signal']);
+    optionNames('ReplicatedLog.changeMembership', options, { timeoutMs: true, signal: true });
     const host: ChangeHost = {
       ...this.#options,
       guard: this.#guard,
@@ -293,7 +293,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async transferLeadership(to: NodeId, options: CallOptions = {}): Promise<void> {
-    reportUnknownOptions('ReplicatedLog.transferLeadership', options, ['timeoutMs', 'signal']);
+    optionNames('ReplicatedLog.transferLeadership', options, { timeoutMs: true, signal: true });
     this.#assertRunning();
     return this.#handOver.to(to, options.timeoutMs ?? this.#options.timeoutMs, options.signal);
   }
@@ -317,7 +317,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    reportUnknownOptions('ReplicatedLog.close', options, ['drainMs']);
+    optionNames('ReplicatedLog.close', options, { drainMs: true });
     return (this.#closing ??= this.#close(drainOption(options.drainMs)));
   }
 

@@ -1,5 +1,6 @@
 import type { Entry, Index, LogStorage } from '@quorate/durable-log';
-import { paced, reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
+import { paced } from '@quorate/runtime/internal';
 import type { CoreStatus, Recovered } from '../contract.js';
 import { HardState } from './hard-state.js';
 import { commandBytesOf } from './messenger.js';
@@ -30,25 +31,25 @@ const READ_BYTES = 131_072;
 export async function startNode<M, S extends CoreStatus, R, Q, A>(
   options: NodeOptions<M, S, R, Q, A>,
 ): Promise<ReplicatedLog<R, Q, A, S>> {
-  reportUnknownOptions('startNode', options, [
-    'core',
-    'codec',
-    'transport',
-    'storage',
-    'stateMachine',
-    'channel',
-    'tickMs',
-    'timeoutMs',
-    'snapshotEntries',
-    'snapshotBytes',
-    'keepEntries',
-    'snapshotChunkBytes',
-    'snapshotChunkTimeoutMs',
-    'maxWaiting',
-    'maxWaitingBytes',
-    'onError',
-    'logger',
-  ]);
+  optionNames('startNode', options, {
+    core: true,
+    codec: true,
+    transport: true,
+    storage: true,
+    stateMachine: true,
+    channel: true,
+    tickMs: true,
+    timeoutMs: true,
+    snapshotEntries: true,
+    snapshotBytes: true,
+    keepEntries: true,
+    snapshotChunkBytes: true,
+    snapshotChunkTimeoutMs: true,
+    maxWaiting: true,
+    maxWaitingBytes: true,
+    onError: true,
+    logger: true,
+  });
   const checked = checkNodeOptions(options);
   const { storage, transport } = options;
   const loaded = await storage.load();

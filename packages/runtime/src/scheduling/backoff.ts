@@ -1,6 +1,5 @@
-import { reportUnknownOptions } from '../errors/ignored-options.js';
 import { sleep } from './abort.js';
-import { choiceOption, functionOption, integerOption, numberOption } from '../values/options.js';
+import { choiceOption, functionOption, integerOption, numberOption, optionNames } from '../values/options.js';
 import type { Runtime } from '../runtime.js';
 
 /** The growth of the delays between attempts. */
@@ -45,7 +44,7 @@ export interface Backoff {
  * Backoff And Jitter" (AWS Architecture Blog, 2015).
  */
 export function backoff(runtime: Pick<Runtime, 'random'>, options: BackoffOptions = {}): Backoff {
-  reportUnknownOptions('backoff', options, ['minMs', 'maxMs', 'factor', 'jitter']);
+  optionNames('backoff', options, { minMs: true, maxMs: true, factor: true, jitter: true });
   const growth = growthOf(options);
   let attempts = 0;
   return {
@@ -137,17 +136,17 @@ export async function retry<T>(
   work: (attempt: number, signal: AbortSignal | undefined) => T | PromiseLike<T>,
   options: RetryOptions = {},
 ): Promise<T> {
-  reportUnknownOptions('retry', options, [
-    'attempts',
-    'retryable',
-    'onRetry',
-    'signal',
-    'keepAlive',
-    'minMs',
-    'maxMs',
-    'factor',
-    'jitter',
-  ]);
+  optionNames('retry', options, {
+    attempts: true,
+    retryable: true,
+    onRetry: true,
+    signal: true,
+    keepAlive: true,
+    minMs: true,
+    maxMs: true,
+    factor: true,
+    jitter: true,
+  });
   const { attempts = 5, signal, keepAlive, onRetry } = options;
   if (attempts !== Number.POSITIVE_INFINITY) integerOption('attempts', attempts, { min: 1 });
   const retryable = functionOption('retryable', options.retryable ?? (() => true));

@@ -1,5 +1,5 @@
 import { platform } from '#platform';
-import { reportUnknownOptions } from '../errors/ignored-options.js';
+import { optionNames } from '../values/options.js';
 import { type Deferred, deferred } from './deferred.js';
 
 /** Options of {@link coalesce}. */
@@ -28,7 +28,7 @@ export function coalesce<Item, Answer>(
   run: (items: readonly Item[]) => Promise<readonly Answer[]>,
   options: CoalesceOptions = {},
 ): (item: Item) => Promise<Answer> {
-  reportUnknownOptions('coalesce', options, ['maxItems', 'oneToBlame']);
+  optionNames('coalesce', options, { maxItems: true, oneToBlame: true });
   const { maxItems = Number.POSITIVE_INFINITY, oneToBlame = () => false } = options;
   interface Call {
     readonly item: Item;

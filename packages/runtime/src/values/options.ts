@@ -58,7 +58,7 @@ export function functionOption<T>(option: string, value: T): T {
 
 /**
  * Checks that `options` is an object with no other names than those of `known`, so that a mistyped option is not ignored.
- * Throws {@link InvalidOptionError} with the known name that was likely meant, if any.
+ * Throws {@link InvalidOptionError} with the known name that was likely meant, if any. A property that is `undefined` passes.
  * `known` lists every option, which the compiler checks.
  */
 export function optionNames<T extends object>(
@@ -68,10 +68,12 @@ export function optionNames<T extends object>(
 ): T {
   if (typeof options !== 'object' || (options as unknown) === null)
     throw new InvalidOptionError(place, options, 'an object of options');
-  const names = Object.keys(known);
-  for (const name of Object.keys(options)) {
-    if (Object.hasOwn(known, name)) continue;
-    const value = (options as Record<string, unknown>)[name];
+  // Frequent calls come here too, so nothing is copied.
+  for (const name in options) {
+    if (Object.hasOwn(known, name) || !Object.hasOwn(options, name)) continue;
+    const value: unknown = options[name];
+    if (value === undefined) continue;
+    const names = Object.keys(known);
     const meant = nearestName(name, names);
     // Only a number is quoted: any other value may be a secret.
     const got = typeof value === 'number' ? ` It got ${String(value)}.` : '';

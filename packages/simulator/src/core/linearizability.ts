@@ -1,4 +1,4 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
 import { type Answer, explain, type Limits } from './linearization-search.js';
 import type { Model, Operation } from './sequential-model.js';
 
@@ -52,7 +52,12 @@ export function checkLinearizable<State, Input, Output>(
   history: readonly Operation<Input, Output>[],
   limits: CheckLimits = {},
 ): Verdict<Input, Output> {
-  reportUnknownOptions('checkLinearizable', limits, ['maxSteps', 'maxStates', 'maxReductionSteps', 'stop']);
+  optionNames('checkLinearizable', limits, {
+    maxSteps: true,
+    maxStates: true,
+    maxReductionSteps: true,
+    stop: true,
+  });
   const bounds = (): Limits => ({
     steps: limits.maxSteps ?? 10_000_000,
     states: limits.maxStates ?? 1_000_000,

@@ -9,6 +9,7 @@ import {
   type Health,
   linkSignals,
   numberOption,
+  optionNames,
   randomId,
   type Runtime,
   sleep,
@@ -18,7 +19,6 @@ import {
   CLOSE_GRACE_MS,
   detached,
   type Loop,
-  reportUnknownOptions,
   settleWithin,
   startLoop,
   type Turn,
@@ -113,16 +113,16 @@ export class ListenUnavailableError extends SqlError {
  * sends itself a notification over a second connection, to find out whether notifications come through at all.
  */
 export function pgListener(pool: PgPool, options: PgListenerOptions = {}): PgListener {
-  reportUnknownOptions('pgListener', options, [
-    'runtime',
-    'pingMs',
-    'timeoutMs',
-    'selfTestMs',
-    'minMs',
-    'maxMs',
-    'onError',
-    'logger',
-  ]);
+  optionNames('pgListener', options, {
+    runtime: true,
+    pingMs: true,
+    timeoutMs: true,
+    selfTestMs: true,
+    minMs: true,
+    maxMs: true,
+    onError: true,
+    logger: true,
+  });
   return new Listener(pool, options);
 }
 
@@ -210,7 +210,7 @@ class Listener implements PgListener {
     hear: (payload: string) => void,
     options: ListenOptions = {},
   ): Promise<() => Promise<void>> {
-    reportUnknownOptions('PgListener.listen', options, ['missed', 'signal']);
+    optionNames('PgListener.listen', options, { missed: true, signal: true });
     const { missed, signal } = options;
     quoteIdentifier('postgres', channel);
     functionOption('hear', hear);

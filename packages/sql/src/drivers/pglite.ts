@@ -1,5 +1,4 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import {
   createDatabase,
   type DatabaseOptions,
@@ -32,7 +31,7 @@ export interface PgliteClient extends PgliteQueryable {
  * not tell them apart: never use it for locks, leaders or queues between instances of a service.
  */
 export function pgliteDatabase(pglite: PgliteClient, options: DatabaseOptions = {}): SqlDatabase {
-  reportUnknownOptions('pgliteDatabase', options, ['runtime', 'schema']);
+  optionNames('pgliteDatabase', options, { runtime: true, schema: true });
   if (typeof (pglite as Partial<PgliteClient> | undefined)?.transaction !== 'function') {
     throw new InvalidOptionError('pglite', pglite, 'an instance of PGlite');
   }

@@ -1,5 +1,5 @@
-import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
+import { InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import {
   createDatabase,
   type DatabaseOptions,
@@ -52,7 +52,7 @@ export interface PostgresReserved extends PostgresQueryable {
 
 /** A database over the `postgres` driver. Each transaction has a connection of its own. */
 export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions = {}): SqlDatabase {
-  reportUnknownOptions('postgresDatabase', options, ['runtime', 'schema']);
+  optionNames('postgresDatabase', options, { runtime: true, schema: true });
   if (typeof (sql as Partial<PostgresClient> | undefined)?.reserve !== 'function')
     throw new InvalidOptionError('sql', sql, 'the client that postgres(url) returns');
   checkTransform(sql);

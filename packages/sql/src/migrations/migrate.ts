@@ -5,11 +5,11 @@ import {
   errorReporter,
   type ErrorReportOptions,
   numberOption,
+  optionNames,
   type Runtime,
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { boundedDatabase } from '../bounded-database.js';
 import { takeClusterLease } from '../cluster-lease.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from '../contract.js';
@@ -92,17 +92,17 @@ const GET_LOCK_SECONDS = 10;
  * ```
  */
 export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions): Promise<MigrateResult> {
-  reportUnknownOptions('migrate', options, [
-    'runtime',
-    'signal',
-    'timeoutMs',
-    'anyEngine',
-    'name',
-    'migrations',
-    'schema',
-    'onError',
-    'logger',
-  ]);
+  optionNames('migrate', options, {
+    runtime: true,
+    signal: true,
+    timeoutMs: true,
+    anyEngine: true,
+    name: true,
+    migrations: true,
+    schema: true,
+    onError: true,
+    logger: true,
+  });
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   const { runtime = systemRuntime, signal } = options;
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 86_400_000 });

@@ -5,7 +5,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
-import mysqlNewest from 'mysql2-newest/promise';
+import mysqlNewest from 'mysql2/promise';
 import mysqlOldest from 'mysql2-oldest/promise';
 import pg from 'pg';
 import pgOldest from 'pg-oldest';

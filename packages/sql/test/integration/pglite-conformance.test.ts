@@ -2,7 +2,7 @@
 import { PGlite } from '@electric-sql/pglite';
 import { conformance } from '@quorate/sql/conformance';
 import { pgliteDatabase } from '@quorate/sql/pglite';
-import { PGlite as PGliteNewest } from 'pglite-newest';
+import { PGlite as PGliteNewest } from '@electric-sql/pglite';
 import { PGlite as PGliteOldest } from 'pglite-oldest';
 import { afterAll, describe, it } from 'vitest';
 

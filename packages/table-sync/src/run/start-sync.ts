@@ -8,6 +8,7 @@ import {
   type Health,
   type HealthSource,
   numberOption,
+  optionNames,
   QuorateError,
   sleep,
   systemRuntime,
@@ -17,7 +18,6 @@ import {
   isPromise,
   type Loop,
   OVERDUE_MS,
-  reportUnknownOptions,
   startLoop,
   type Turn,
   worstHealth,
@@ -114,7 +114,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   });
   let closed: Promise<void> | undefined;
   const close: Sync['close'] = (options = {}) => {
-    reportUnknownOptions('Sync.close', options, ['drainMs']);
+    optionNames('Sync.close', options, { drainMs: true });
     return (closed ??= loop.stop(drainOption(options.drainMs)));
   };
   return {

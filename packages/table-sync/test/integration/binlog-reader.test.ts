@@ -1,6 +1,6 @@
 // The reader of the binary log on a real server: MariaDB, or the MySQL that MYSQLD names. The server's own texts are the oracle.
 import { isolated } from '@quorate/testing';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { foreignKeysOf, hashedKeysOf } from '../../src/binlog/definitions.js';
 import type { LogEntry, RowLayout } from '../../src/binlog/entries.js';

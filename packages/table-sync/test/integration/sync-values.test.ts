@@ -13,7 +13,7 @@ import type { SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { isolated } from '@quorate/testing';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import pg from 'pg';
 import connectPostgres from 'postgres';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';

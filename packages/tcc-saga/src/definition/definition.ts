@@ -8,7 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { backoffDelayMs, reportUnknownOptions } from '@quorate/runtime/internal';
+import { backoffDelayMs } from '@quorate/runtime/internal';
 import type { Caller } from '../core/call.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
@@ -213,7 +213,7 @@ export function defineTcc<
     if (hook in options) functionOption(hook, (options as Partial<Record<typeof hook, unknown>>)[hook]);
   }
   const retry = { minMs: 100, maxMs: 60_000, ...options.retry };
-  reportUnknownOptions('retry', retry, ['minMs', 'maxMs', 'factor', 'jitter']);
+  optionNames('retry', retry, { minMs: true, maxMs: true, factor: true, jitter: true });
   backoffDelayMs({ random: () => 0 }, 1, retry);
   return Object.freeze({
     ...options,

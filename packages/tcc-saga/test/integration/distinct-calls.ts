@@ -8,7 +8,7 @@ import {
   defineSaga,
   memoryStore,
 } from '@quorate/tcc-saga';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 /** Guards work that returns `token`. Resolves with whether the work ran, and with the result of a try or run. */

@@ -25,7 +25,7 @@ import {
 } from '@quorate/tcc-saga';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import express from 'express';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';

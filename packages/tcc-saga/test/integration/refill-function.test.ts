@@ -5,7 +5,7 @@ import { testSeeds } from '@quorate/simulator';
 import { inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, defineTask, taskClient, tccSagaSchema } from '@quorate/tcc-saga';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { PoolClient } from 'pg';
 import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { PostgresClaims } from '../../src/stores/postgres/postgres-claims.js';

@@ -1,6 +1,6 @@
 // The marks by which statements read and change a state agree with `JSON.parse`, also when a user's values contain them.
 import Database from 'better-sqlite3';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, it } from 'vitest';
 import type { SagaRecord } from '../../src/core/saga.js';
 import { stateWithoutResult } from '../../src/stores/omissions.js';

@@ -15,7 +15,7 @@ export function firstBytes(url: string, defaultPort: number, greeting = ''): Pro
     };
     socket
       .once('connect', () => socket.write(greeting))
-      .once('data', (bytes) => {
+      .once('data', (bytes: Buffer) => {
         resolve(bytes);
         socket.destroy();
       })

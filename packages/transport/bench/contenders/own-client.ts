@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
 import { connect as connectNats } from '@nats-io/transport-node';
-import { connect as connectAmqp } from 'amqplib-newest';
-import { Redis } from 'ioredis-newest';
-import { connectAsync } from 'mqtt-newest';
+import { connect as connectAmqp } from 'amqplib';
+import { Redis } from 'ioredis';
+import { connectAsync } from 'mqtt';
 import { BODY, type Contender } from './contender.js';
 
 /** A connection of a broker's own client. */

@@ -3,7 +3,8 @@
  *
  * @packageDocumentation
  */
-import { processWide, reportUnknownOptions } from '@quorate/runtime/internal';
+import { optionNames } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import { Socket } from 'node:net';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
@@ -34,7 +35,7 @@ export interface MqttBusOptions {
  * socket, because it holds some messages back for 40 ms. Do the same at the broker: `set_tcp_nodelay true` in Mosquitto.
  */
 export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): Bus {
-  reportUnknownOptions('mqttBus', options, ['maxBytes']);
+  optionNames('mqttBus', options, { maxBytes: true });
   return new MqttBus(client, options.maxBytes ?? 2 ** 20);
 }
 

@@ -3,15 +3,16 @@
  *
  * @packageDocumentation
  */
-import { abortable, type Deferred, deferred, onAbort, type Runtime, systemRuntime } from '@quorate/runtime';
 import {
-  isError,
-  type Loop,
-  reportUnknownOptions,
-  settleWithin,
-  startLoop,
-  type Turn,
-} from '@quorate/runtime/internal';
+  abortable,
+  type Deferred,
+  deferred,
+  onAbort,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { isError, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The methods of a channel of `amqplib` that the bus calls. */
@@ -55,7 +56,7 @@ const GOODBYE_MS = 500;
  * them again when they are lost or fall silent. Each node has a queue of its own, which goes with its connection.
  */
 export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: RabbitmqBusOptions = {}): Bus {
-  reportUnknownOptions('rabbitmqBus', options, ['runtime']);
+  optionNames('rabbitmqBus', options, { runtime: true });
   return new RabbitmqBus(connect, options.runtime ?? systemRuntime);
 }
 

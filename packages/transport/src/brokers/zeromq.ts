@@ -3,8 +3,7 @@
  *
  * @packageDocumentation
  */
-import { errorCode, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { errorCode, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The members of a `Publisher` of `zeromq` (6) that the bus uses. */
@@ -44,7 +43,7 @@ const MAX_BYTES = 2 ** 28;
  * Throws `InvalidOptionError` unless the publisher's `sendHighWaterMark` and `sendTimeout` are 0.
  */
 export function zeromqBus(options: ZeromqBusOptions): Bus {
-  reportUnknownOptions('zeromqBus', options, ['publisher', 'subscriber']);
+  optionNames('zeromqBus', options, { publisher: true, subscriber: true });
   const { publisher, subscriber } = options;
   for (const name of ['sendHighWaterMark', 'sendTimeout'] as const) {
     if (publisher[name] !== 0) throw new InvalidOptionError(`publisher.${name}`, publisher[name], '0');

@@ -1,8 +1,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { parseAddress, splitAddress } from '../tcp/options.js';
 
 /** Carries packets between addresses. Packets may be lost, repeated and overtaken. */
@@ -34,7 +33,7 @@ const MAX_UDP_BYTES = 1_400;
 
 /** Gossip over UDP. `start` rejects if the port is taken. */
 export function udp(options: UdpOptions): Datagrams {
-  reportUnknownOptions('udp', options, ['port', 'host', 'advertise']);
+  optionNames('udp', options, { port: true, host: true, advertise: true });
   const port = integerOption('port', options.port, { max: 65_535 });
   const { host = '127.0.0.1', advertise } = options;
   if (advertise !== undefined) parseAddress('advertise', advertise);

@@ -8,16 +8,11 @@ import {
   integerOption,
   InvalidOptionError,
   numberOption,
+  optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  isBytes,
-  isIdentifier,
-  isMap,
-  MAX_IDENTIFIER_BYTES,
-  reportUnknownOptions,
-} from '@quorate/runtime/internal';
+import { isBytes, isIdentifier, isMap, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { FRAME_OVERHEAD_BYTES, type Link, type NodeId } from '../contract.js';
 import { FRAME_HEADER_BYTES } from '../core/frame.js';
 import { namesNode } from '../core/subject-names.js';
@@ -213,8 +208,8 @@ export function tcpSettings(options: TcpLinkOptions): TcpSettings {
   const maxFrameBytes = maxPayload + FRAME_OVERHEAD_BYTES;
   // `writable` resolves once half of the queue is free, and then a frame of any size must fit.
   const leastQueueBytes = 2 * (maxFrameBytes + FRAME_HEADER_BYTES);
-  reportUnknownOptions('listen', options.listen, ['host', 'port']);
-  reportUnknownOptions('reconnect', options.reconnect, ['minMs', 'maxMs']);
+  optionNames('listen', options.listen ?? {}, { host: true, port: true });
+  optionNames('reconnect', options.reconnect ?? {}, { minMs: true, maxMs: true });
   const minMs = numberOption('reconnect.minMs', options.reconnect?.minMs ?? 50, { min: 1 });
   const auth = authSettings(options.auth);
   return {

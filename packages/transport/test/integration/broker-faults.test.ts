@@ -10,7 +10,7 @@ import {
   type Transport,
   TransportError,
 } from '@quorate/transport';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { describe, expect, it, type TestContext } from 'vitest';
 import { type BrokerName, brokers } from './brokers.js';
 import { Proxy } from './tcp-proxy.js';

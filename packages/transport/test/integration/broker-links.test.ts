@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { connect } from '@nats-io/transport-node';
 import { type Bus, createBrokerLink, createTransport, type Transport, whenReady } from '@quorate/transport';
 import { redisBus } from '@quorate/transport/redis';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
 import { natsBus } from '@quorate/transport/nats';
 import { websocketBus } from '@quorate/transport/websocket';

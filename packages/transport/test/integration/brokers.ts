@@ -4,9 +4,9 @@ import { mqttBus } from '@quorate/transport/mqtt';
 import { natsBus } from '@quorate/transport/nats';
 import { rabbitmqBus } from '@quorate/transport/rabbitmq';
 import { redisBus } from '@quorate/transport/redis';
-import { connect as connectAmqp } from 'amqplib-newest';
-import { Redis } from 'ioredis-newest';
-import { connectAsync } from 'mqtt-newest';
+import { connect as connectAmqp } from 'amqplib';
+import { Redis } from 'ioredis';
+import { connectAsync } from 'mqtt';
 
 /** A bus over a client as users configure it, and a way to close that client. */
 export interface Connected {

@@ -1,7 +1,6 @@
 import type { Backend, Snapshot } from '@quorate/config-and-naming';
 import type { ReplicatedLog } from '@quorate/replicated-log';
-import { numberOption, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { numberOption, optionNames, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { backendCapabilities } from '../../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../../core/checked-writes.js';
 import { type ConfigCommand, encode } from '../../core/log-format.js';
@@ -28,7 +27,7 @@ export function logBackend(options: {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }): Backend {
-  reportUnknownOptions('logBackend', options, ['log', 'machine', 'confirmMs', 'runtime']);
+  optionNames('logBackend', options, { log: true, machine: true, confirmMs: true, runtime: true });
   const { log, machine, runtime = systemRuntime } = options;
   const confirmMs = numberOption('confirmMs', options.confirmMs ?? 5_000, { min: 1 });
   const call = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { signal });

@@ -1,1 +1,0 @@
-export { fileBoundStore } from '@quorate/logical-clocks/file';

@@ -1,2 +1,0 @@
-// Written by scripts/subpaths.mjs.
-export * from '@quorate/runtime/cli';
