@@ -51,9 +51,10 @@ it('no command takes a filter that is repeated or empty', async () => {
 
 it.each([
   ['with a byte order mark', '\uFEFF[]\r\n', 'checked: 0'],
-  ['in UTF-16', Buffer.from('\uFEFF[]\r\n', 'utf16le'), 'checked: 0'],
+  ['in UTF-16', Buffer.from('\uFEFF[]\r\n', 'utf16le'), 'save it as UTF-8'],
+  ['in UTF-16 without a byte order mark', Buffer.from('[]', 'utf16le'), 'save it as UTF-8'],
   ['of export --json', '"[]"', 'checked: 0'],
-  ['in Windows-1252', Buffer.from('["é"]', 'latin1'), 'neither UTF-8 nor UTF-16'],
+  ['in Windows-1252', Buffer.from('["é"]', 'latin1'), 'save it as UTF-8'],
   ['of an export that failed', '', 'it is empty'],
   ['with the lines of npm run', '> export\n[]', 'other output'],
   ['of another command', '{}', 'not a list'],

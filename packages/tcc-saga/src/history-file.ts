@@ -10,7 +10,7 @@ export async function readHistories(file: string): Promise<readonly CheckedInsta
   const invalid = (cause: string): Error =>
     new InvalidOptionError('--histories', file, `the output of export, but ${cause}`);
   const text = savedText(await readFile(file));
-  if (text === undefined) throw invalid('its encoding is neither UTF-8 nor UTF-16');
+  if (text === undefined) throw invalid('it has another encoding; save it as UTF-8');
   if (text.trim() === '') throw invalid('it is empty');
   let content: unknown;
   try {

@@ -1,14 +1,8 @@
-/**
- * The text of a file in UTF-8 or UTF-16, with or without a byte order mark, and with line feeds as its line ends. Undefined
- * for other encodings, which cannot be told apart.
- */
+/** The text of a file in UTF-8, without a byte order mark, and with line feeds as its line ends. Undefined for other bytes. */
 export function savedText(bytes: Uint8Array): string | undefined {
-  const [first, second] = bytes;
-  const isLittleEndian = (first === 0xff && second === 0xfe) || second === 0;
-  const isBigEndian = (first === 0xfe && second === 0xff) || first === 0;
-  const encoding = isLittleEndian ? 'utf-16le' : isBigEndian ? 'utf-16be' : 'utf-8';
   try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    const text = new TextDecoder('utf-8', { fatal: true }).decode(bytes);
+    // No text file has a NUL, but ASCII that was saved as UTF-16 is valid UTF-8 that is full of them.
     return text.includes('\0') ? undefined : text.replaceAll(/\r\n?/g, '\n');
   } catch {
     return undefined;
