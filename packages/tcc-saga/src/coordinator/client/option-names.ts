@@ -1,4 +1,6 @@
 /** The names of the options that a coordinator takes. It refuses any other. */
+import { optionNames } from '@quorate/runtime';
+import { isPlainObject } from '@quorate/runtime/internal';
 
 export const COORDINATOR_OPTIONS = {
   db: true,
@@ -29,3 +31,8 @@ export const BEGIN_OPTIONS = {
   labels: true,
   tx: true,
 } as const;
+
+/** Refuses options after the last argument, as in `begin({ input }, { tx })`. Other values pass, because `map` adds an index. */
+export function refuseExtraOptions(extra: unknown): void {
+  if (isPlainObject(extra)) optionNames('extraArgument', extra as object, {});
+}

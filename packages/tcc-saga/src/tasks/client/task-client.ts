@@ -1,9 +1,9 @@
 /** The client of a task: a job queue on the rows of one definition. */
 import { identifierOption, InvalidOptionError } from '@quorate/runtime';
-import { reportExtraArgument } from '@quorate/runtime/internal';
 import { callWith } from '@quorate/sql/internal';
 import { progressOf, snapshots } from '../../clients/snapshots.js';
 import { internalsOf } from '../../coordinator/client/internals.js';
+import { refuseExtraOptions } from '../../coordinator/client/option-names.js';
 import type { Coordinator } from '../../coordinator/contract.js';
 import { erasedError, TccSagaError } from '../../errors.js';
 import type { Task, TaskDeclaration } from '../core/define.js';
@@ -47,10 +47,11 @@ export function taskClient<Input, Result, Progress, Tx>(
   );
 
   const client: TaskClient = {
-    begin(options, extra?: unknown) {
-      reportExtraArgument(extra, 'a task takes its options beside the input, as in begin({ input, tx })');
-      return callWith(options, pin, (own) => queues.begin(task, own));
-    },
+    begin: (options, extra?: unknown) =>
+      callWith(options, pin, async (own) => {
+        refuseExtraOptions(extra);
+        return await queues.begin(task, own);
+      }),
     beginMany: (tasks, options) => callWith(options, pin, (own) => queues.beginMany(task, tasks, own)),
     remove: (id, options) => callWith(options, pin, (own) => queues.remove(name, id, own)),
     clear: (options) => callWith(options, pin, (own) => queues.clear(name, own)),
