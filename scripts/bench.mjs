@@ -57,7 +57,7 @@ function runOf(folder, reported) {
     commit: existsSync(join(root, '.git'))
       ? execFileSync('git', ['rev-parse', '--short', 'HEAD'], { encoding: 'utf8' }).trim()
       : 'unknown',
-    node: reported.find((one) => 'node' in one)?.node ?? process.versions.node,
+    node: process.versions.node,
     machine: `${availableParallelism()} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${process.platform} ${process.arch}`,
     options: options.join(' '),
     // Apart, because some libraries have the name of their server.

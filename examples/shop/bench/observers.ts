@@ -8,7 +8,7 @@ import {
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
-import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace';
+import { BatchSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace';
 import { createInspector, eventFeed } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
@@ -29,17 +29,19 @@ export interface Reading {
 const { db } = await openDatabase(process.env['SHOP_DATABASE_URL'] ?? '', 1);
 let spans = 0;
 const processor = new BatchSpanProcessor({
-  export(batch, done) {
-    spans += batch.length;
-    done({ code: ExportResultCode.SUCCESS });
+  exporter: {
+    export(batch, done) {
+      spans += batch.length;
+      done({ code: ExportResultCode.SUCCESS });
+    },
+    shutdown: () => Promise.resolve(),
   },
-  shutdown: () => Promise.resolve(),
 });
 const reader = new PeriodicExportingMetricReader({
   exporter: new InMemoryMetricExporter(AggregationTemporality.DELTA),
 });
 const instrumentation = new QuorateInstrumentation({ enabled: false });
-instrumentation.setTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }));
+instrumentation.setTracerProvider(new TracerProvider({ spanProcessors: [processor] }));
 instrumentation.setMeterProvider(new MeterProvider({ readers: [reader] }));
 propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 

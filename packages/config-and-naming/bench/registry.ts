@@ -2,12 +2,11 @@
 // instance sends a heartbeat every 5 s. One real instance of each kind registers, and its messages are replayed under
 // 10,000 names over a network in memory: the CPU is that of receiving, the bytes are those of the payloads.
 import type { EventEmitter } from 'node:events';
-import { createRequire } from 'node:module';
 import { openNaming } from '@quorate/config-and-naming';
 import { broadcastBackend } from '@quorate/config-and-naming/broadcast';
 import { createHlc, formatHlc } from '@quorate/logical-clocks';
 import { deferred, sleep, systemRuntime as runtime } from '@quorate/runtime';
-import { readable, reportTable } from '@quorate/testing/bench';
+import { loadPeers, readable, reportTable } from '@quorate/testing/bench';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 
 const INSTANCES = Number(process.argv[2] ?? 10_000);
@@ -68,8 +67,7 @@ interface Broker {
 }
 
 async function moleculer(): Promise<Contender> {
-  // It refuses to be installed beside this package's ioredis, so it comes from the benchmarks of the transport.
-  const load = createRequire(new URL('../../transport/package.json', import.meta.url));
+  const load = loadPeers({ moleculer: '0.15.2' });
   const { ServiceBroker } = load('moleculer') as { ServiceBroker: new (options: object) => Broker };
   const options = {
     logger: false,

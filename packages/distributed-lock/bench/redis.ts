@@ -10,6 +10,8 @@
 import { isolated } from '@quorate/testing';
 import { ask, endScripts, median, reportTable, separateCpus } from '@quorate/testing/bench';
 import { rates, showRates, showSequential, startContenders } from './contenders.js';
+// Installs the peers before the contenders load them.
+import './peers.js';
 import type { HandOver, Queue, RedisContender } from './redis/contender.js';
 
 const quick = process.argv.includes('--quick');
@@ -20,7 +22,7 @@ const RAW: RedisContender = 'raw: SET NX PX, EVALSHA';
 const ONLY_TRY: readonly RedisContender[] = [RAW, 'raw, once more', 'the commands of /redis alone'];
 const WAIT: readonly RedisContender[] = [
   'quorate /redis',
-  'redis-semaphore 5.8',
+  'redis-semaphore 6.0',
   'redlock 4.2',
   'redlock 5 beta',
   'quorate /redlock, 3 servers',

@@ -1,4 +1,3 @@
-import { createRequire } from 'node:module';
 import {
   cacheHotKeys,
   createRing,
@@ -14,7 +13,7 @@ import { createJump } from '@quorate/hash-ring/jump';
 import { createKetama } from '@quorate/hash-ring/ketama';
 import { createMaglev } from '@quorate/hash-ring/maglev';
 import { createRendezvous } from '@quorate/hash-ring/rendezvous';
-import { HashRing, PrimaryKey } from 'effect';
+import { loadPeers } from '@quorate/testing/bench';
 
 /** A placement under measurement. `add` and `remove` give the placement to go on with. */
 export interface Subject {
@@ -29,7 +28,13 @@ export interface Entry {
   readonly create: (nodes: readonly string[]) => Subject;
 }
 
-const require = createRequire(import.meta.url);
+const load = loadPeers({
+  'consistent-hash': '1.2.2',
+  'consistent-hashing': '0.3.0',
+  effect: '4.2.3',
+  hashring: '3.2.0',
+  jumphash: '0.2.2',
+});
 const POINTS = 160;
 
 function ours(create: (nodes: readonly (string | NodeSpec)[]) => Placement): Entry {
@@ -87,7 +92,7 @@ interface HashringPeer {
   add(node: string): void;
   remove(node: string): void;
 }
-const Hashring = require('hashring') as new (nodes: readonly string[]) => HashringPeer;
+const Hashring = load('hashring') as new (nodes: readonly string[]) => HashringPeer;
 
 interface ConsistentHashPeer {
   get(key: string): string;
@@ -95,18 +100,27 @@ interface ConsistentHashPeer {
   remove(node: string): void;
 }
 // Its default range of 100,003 points runs out at 198 nodes of 160 points.
-const ConsistentHash = require('consistent-hash') as new (options: { range: number }) => ConsistentHashPeer;
+const ConsistentHash = load('consistent-hash') as new (options: { range: number }) => ConsistentHashPeer;
 
 interface ConsistentHashingPeer {
   getNode(key: string): string;
   addNode(node: string): void;
   removeNode(node: string): void;
 }
-const ConsistentHashing = require('consistent-hashing') as new (nodes: string[]) => ConsistentHashingPeer;
+const ConsistentHashing = load('consistent-hashing') as new (nodes: string[]) => ConsistentHashingPeer;
 
-const jumphash = require('jumphash') as (key: string, buckets: number) => number;
+const jumphash = load('jumphash') as (key: string, buckets: number) => number;
 
-class EffectNode implements PrimaryKey.PrimaryKey {
+const HashRing = load('effect/HashRing') as {
+  make(options: { baseWeight: number }): object;
+  addMany(ring: object, nodes: readonly EffectNode[]): object;
+  add(ring: object, node: EffectNode): object;
+  remove(ring: object, node: EffectNode): object;
+  get(ring: object, key: string): EffectNode | undefined;
+};
+const PrimaryKey = load('effect/PrimaryKey') as { symbol: string };
+
+class EffectNode {
   constructor(readonly id: string) {}
   [PrimaryKey.symbol](): string {
     return this.id;
@@ -201,7 +215,7 @@ export const subjects: Readonly<Record<string, Entry>> = {
   }),
   'effect HashRing': mutable(
     (nodes) => {
-      const ring = HashRing.make<EffectNode>({ baseWeight: POINTS });
+      const ring = HashRing.make({ baseWeight: POINTS });
       return HashRing.addMany(
         ring,
         nodes.map((id) => new EffectNode(id)),

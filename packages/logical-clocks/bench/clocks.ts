@@ -3,19 +3,23 @@
  * making the result. Version vectors: merge and compare at 3, 16 and 128 nodes beside npm peers and the limit, a
  * bare loop over two arrays of numbers in the same order. The contestants take turns; the median round counts.
  */
-import { createRequire } from 'node:module';
 import { createHlc, type Hlc, openHlc, VersionVector } from '@quorate/logical-clocks';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
-import { reportTable } from '@quorate/testing/bench';
+import { loadPeers, reportTable } from '@quorate/testing/bench';
 
-const require = createRequire(import.meta.url);
-const PeerHlc = require('@consento/hlc') as new () => { now(): unknown; update(other: unknown): void };
-const simple = require('@tpp/hybrid-logical-clock') as { nxt(): string; recv(remote: string): string };
-const vectorclock = require('vectorclock') as {
+const load = loadPeers({
+  '@consento/hlc': '2.1.0',
+  '@thi.ng/vclock': '0.1.10',
+  '@tpp/hybrid-logical-clock': '1.0.0',
+  vectorclock: '0.0.0',
+});
+const PeerHlc = load('@consento/hlc') as new () => { now(): unknown; update(other: unknown): void };
+const simple = load('@tpp/hybrid-logical-clock') as { nxt(): string; recv(remote: string): string };
+const vectorclock = load('vectorclock') as {
   merge(a: Record<string, number>, b: Record<string, number>): unknown;
   compare(a: Record<string, number>, b: Record<string, number>): number;
 };
-const thing = require('@thi.ng/vclock') as {
+const thing = load('@thi.ng/vclock') as {
   merge(a: Record<string, number>, b: Record<string, number>): unknown;
   compare(a: Record<string, number>, b: Record<string, number>): number;
 };

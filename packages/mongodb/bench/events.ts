@@ -3,15 +3,12 @@
  * `--quick` only shows that the benchmark works. `--ratio` only compares an event with a plain insert, in under a minute.
  */
 import { strict as assert } from 'node:assert';
-import { writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { mongoDatabase } from '@quorate/mongodb';
 import { createOutbox, createRelay } from '@quorate/outbox';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
-import { installPeers, median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
+import { loadPeers, median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { type ClientSession, MongoClient } from 'mongodb';
 
 /** The members of Agenda that are used here. */
@@ -90,7 +87,7 @@ for (const width of [1, 16])
     ...(!onlyRatio && width > 1 && { 'events that all have one key': second(publish, width, 1) }),
   });
 if (!onlyRatio) {
-  const newAgenda = await loadAgenda();
+  const newAgenda = loadAgenda();
   const pace = await bestPace(newAgenda);
   await compare(`A backlog of ${backlog.toLocaleString('en')} events on MongoDB`, {
     Agenda: () => drainAgenda(newAgenda, pace, drainMs),
@@ -162,20 +159,10 @@ async function drainOurs(): Promise<number> {
   );
 }
 
-async function loadAgenda(): Promise<NewAgenda> {
-  const peers = installPeers(join(import.meta.dirname, '..'), {
-    agenda: '6.2.6',
-    '@agendajs/mongo-backend': '4.0.3',
-    mongodb: '7.9.1',
-  });
-  // Agenda has no CommonJS build, so a module beside it loads it.
-  const loader = join(dirname(peers), 'agenda.mjs');
-  writeFileSync(
-    loader,
-    `export { Agenda } from 'agenda'; export { MongoBackend } from '@agendajs/mongo-backend';`,
-  );
-  const { Agenda, MongoBackend } = (await import(pathToFileURL(loader).href)) as {
-    Agenda: new (options: object) => Agenda;
+function loadAgenda(): NewAgenda {
+  const load = loadPeers({ agenda: '6.2.6', '@agendajs/mongo-backend': '4.0.3', mongodb: '7.10.1' });
+  const { Agenda } = load('agenda') as { Agenda: new (options: object) => Agenda };
+  const { MongoBackend } = load('@agendajs/mongo-backend') as {
     MongoBackend: new (options: object) => object;
   };
   return (backend, options) => new Agenda({ ...options, backend: new MongoBackend(backend) });

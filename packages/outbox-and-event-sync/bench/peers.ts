@@ -1,12 +1,9 @@
-// Job queues on PostgreSQL, each tuned for throughput. They need a newer Node than this workspace, so they are installed into
-// a folder of their own, which later runs use again.
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
-import { installPeers } from '@quorate/testing/bench';
+// Job queues on PostgreSQL, each tuned for throughput.
+import { loadPeers } from '@quorate/testing/bench';
 import type * as Bullmq from 'bullmq';
 import { BATCH, type Contender, PAYLOAD, url } from './stage.js';
 
-const VERSIONS = { 'pg-boss': '12.40.0', 'graphile-worker': '0.18.0', bullmq: '6.9.0', pg: '8.23.1' };
+const VERSIONS = { 'pg-boss': '12.45.0', 'graphile-worker': '0.18.1', bullmq: '6.9.14', pg: '8.23.1' };
 
 type Call<R = unknown> = (...args: unknown[]) => Promise<R>;
 type Boss = Record<'start' | 'createQueue' | 'insert' | 'work' | 'offWork' | 'stop', Call>;
@@ -18,7 +15,7 @@ interface Graphile {
 
 /** The peers by name. */
 export async function openPeers(): Promise<AsyncDisposable & { readonly all: Record<string, Contender> }> {
-  const load = createRequire(installPeers(join(import.meta.dirname, '..'), VERSIONS));
+  const load = loadPeers(VERSIONS);
   const connectionString = url;
 
   const { PgBoss } = load('pg-boss') as { PgBoss: new (options: object) => Boss };

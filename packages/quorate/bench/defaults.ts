@@ -4,7 +4,6 @@
  * of each service; `--tasks` measures only tasks: their two latencies and their backlog. `--backlog` measures only the latter.
  * `--limit` runs the benchmark of benchmarks/task-limit.md instead.
  */
-import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
@@ -13,7 +12,6 @@ import {
   endScripts,
   installPeers,
   median,
-  nodeOfAtLeast,
   quantile,
   ratio,
   readable,
@@ -58,8 +56,7 @@ interface Service {
   ): ReturnType<Workloads[Name]>;
 }
 
-const peers = installPeers(join(import.meta.dirname, '..'), VERSIONS);
-const node = await nodeOfAtLeast(22);
+const peers = installPeers(VERSIONS);
 const server = await isolated('postgres', {
   settings: {
     fsync: 'on',
@@ -77,7 +74,7 @@ await admin.connect();
 /** The address at which the services reach the server. */
 let address = server.url;
 
-const stage = { peers, node, profile, database };
+const stage = { peers, profile, database };
 if (limit) await measureLimit(stage, { rounds, count: 1_000 });
 else {
   if (!onlyBacklog) await measureNews();
@@ -95,7 +92,7 @@ async function database(name: string): Promise<string> {
 async function measureNews(): Promise<void> {
   const [handler, publisher] = [await startAlone('Quorate'), await start('Quorate', true)];
   await measureTasks({
-    ...{ samples: Math.ceil(samples / 3), peers, node, profile },
+    ...{ samples: Math.ceil(samples / 3), peers, profile },
     database,
     event: async () => median(await handler.run('latencies', [await publisher.run('order')])),
   });
@@ -165,7 +162,7 @@ async function startAlone(library: Library): Promise<Service> {
 
 async function start(library: Library, onlyPublishes: boolean): Promise<Service> {
   const setup: Setup = { library, url: urlOf(library), peers, onlyPublishes };
-  const child = runScript(new URL('defaults/service.ts', import.meta.url), setup, profile, node);
+  const child = runScript(new URL('defaults/service.ts', import.meta.url), setup, profile);
   await ask(child, undefined);
   return { library, run: (...command) => ask(child, command) as never };
 }

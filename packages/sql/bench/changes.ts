@@ -1,11 +1,23 @@
 // Rows per second that `pgChanges` and `pg-logical-replication` read, from slots of their own that hold the same transactions,
 // in turns. The time of the client alone is the part that they decide; the rest is the server's.
+import type { EventEmitter } from 'node:events';
 import { systemRuntime } from '@quorate/runtime';
 import { pgChanges } from '@quorate/sql/pg-changes';
 import { freshDatabase } from '@quorate/testing';
-import { median } from '@quorate/testing/bench';
+import { loadPeers, median } from '@quorate/testing/bench';
 import pg from 'pg';
-import { LogicalReplicationService, PgoutputPlugin } from 'pg-logical-replication';
+
+/** The part of the peer's `LogicalReplicationService` that is used. */
+interface Service extends EventEmitter {
+  subscribe(plugin: object, slot: string): Promise<unknown>;
+  acknowledge(lsn: string): Promise<unknown>;
+  stop(): Promise<unknown>;
+}
+const load = loadPeers({ 'pg-logical-replication': '2.7.0' });
+const { LogicalReplicationService, PgoutputPlugin } = load('pg-logical-replication') as {
+  LogicalReplicationService: new (options: object) => Service;
+  PgoutputPlugin: new (options: object) => object;
+};
 
 const ROUNDS = 7;
 const TRANSACTIONS = 500;
@@ -51,7 +63,7 @@ async function theirs(): Promise<void> {
   const plugin = new PgoutputPlugin({ protoVersion: 1, publicationNames: ['bench'] });
   const read = new Promise<string>((resolve, reject) => {
     service.on('error', reject);
-    service.on('data', (lsn, message: { readonly tag: string }) => {
+    service.on('data', (lsn: string, message: { readonly tag: string }) => {
       if (message.tag === 'insert') rows++;
       if (message.tag === 'commit' && rows === ROWS) resolve(lsn);
     });

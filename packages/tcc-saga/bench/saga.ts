@@ -5,16 +5,14 @@
  * The npm package of Absurd has no schema. Set ABSURD_SQL to the file `sql/absurd.sql` of github.com/earendil-works/absurd.
  */
 import { readFile } from 'node:fs/promises';
-import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { type AnySaga, createCoordinator, defineSaga, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { delayingRelay, isolated } from '@quorate/testing';
-import { Absurd } from 'absurd-sdk';
-import { OpenWorkflow } from 'openworkflow';
-import { BackendPostgres } from 'openworkflow/postgres';
 import { Pool } from 'pg';
 import { bareCommits, callers, type Contender, contest } from './contest.js';
+import { Absurd, BackendPostgres, OpenWorkflow } from './peers.js';
 
 const WIDTH = 32;
 const STEPS = ['a', 'b', 'c'];
@@ -47,10 +45,10 @@ async function ours(order: AnySaga): Promise<Contender> {
 }
 
 /** The two queues poll for results. To spare them that, a run tells its caller directly, even before its last commit. */
-const ends: Deferred<void>[] = [];
+const ends: PromiseWithResolvers<void>[] = [];
 function queued(spawn: (run: number) => Promise<unknown>): Contender {
   return callers(WIDTH, async () => {
-    const end = deferred();
+    const end: PromiseWithResolvers<void> = Promise.withResolvers();
     await spawn(ends.push(end) - 1);
     await end.promise;
   });
@@ -59,10 +57,9 @@ function queued(spawn: (run: number) => Promise<unknown>): Contender {
 async function openWorkflow(): Promise<Contender> {
   const backend = await BackendPostgres.connect(url);
   const client = new OpenWorkflow({ backend });
-  const order = client.defineWorkflow<number, undefined>({ name: 'order' }, async ({ input, step }) => {
+  const order = client.defineWorkflow({ name: 'order' }, async ({ input, step }) => {
     for (const name of STEPS) await step.run({ name }, work);
     ends[input]?.resolve();
-    return undefined;
   });
   closers.push(() => backend.stop());
   return async (forMs) => {
@@ -80,7 +77,7 @@ async function absurd(schema: string): Promise<Contender> {
   await pool.query(await readFile(schema, 'utf8'));
   const app = new Absurd({ db: pool });
   await app.createQueue();
-  app.registerTask<number>({ name: 'order' }, async (run, context) => {
+  app.registerTask({ name: 'order' }, async (run, context) => {
     for (const name of STEPS) await context.step(name, work);
     ends[run]?.resolve();
   });

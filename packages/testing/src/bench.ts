@@ -4,7 +4,7 @@ export { etcdIsThere, startEtcdCluster } from './bench/etcd-cluster.js';
 export { connectEtcd, connectEtcdCalls, type EtcdCall } from './bench/etcd-session.js';
 export { recordLibrary, recordServer, reportNote, reportTable } from './bench/figures.js';
 export { type Load, LOAD_KEYS, type LoadResult, serveLoad } from './bench/load.js';
-export { installPeers, nodeOfAtLeast } from './bench/peers.js';
+export { installPeers, loadPeers } from './bench/peers.js';
 export { ask, cpuUs, endProcesses, endScripts, runProgram, runScript, until } from './bench/processes.js';
 export { mavenClassPath } from './maven.js';
 export { freePorts } from './ports.js';

@@ -10,7 +10,8 @@ import { once } from 'node:events';
 import { parseArgs } from 'node:util';
 import { choiceOption } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
-import { reportTable } from '@quorate/testing/bench';
+import { installPeers, reportTable } from '@quorate/testing/bench';
+import { PEERS } from './contenders/peers.js';
 import type { Answer, Command } from './contenders/process.js';
 
 const { values } = parseArgs({
@@ -33,6 +34,7 @@ const settings = broker === 'mqtt' ? { set_tcp_nodelay: 'true' } : {};
 const medium = broker === undefined ? [] : [broker, (await isolated(broker, { settings })).url];
 const all = broker === undefined ? 'bare,split,quorate,ws,moleculer,nest' : 'client,quorate,moleculer,nest';
 const names = (values.only ?? all).split(',');
+for (const [name, versions] of Object.entries(PEERS)) if (names.includes(name)) installPeers(versions);
 
 class End {
   readonly process: ChildProcess;

@@ -6,10 +6,8 @@ import { sleep, systemRuntime } from '@quorate/runtime';
 import { Redis } from 'ioredis';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { Mutex } from 'redis-semaphore';
-import Redlock4 from 'redlock4';
-import Redlock5 from 'redlock5';
 import { lockName, scripts } from '../../src/redis/scripts.js';
+import { Mutex, Redlock4, Redlock5 } from '../peers.js';
 import { serve } from '../serve.js';
 
 /** Takes a lock, and resolves with the function that releases it. */
@@ -21,7 +19,7 @@ export type RedisContender =
   | 'raw, once more'
   | 'the commands of /redis alone'
   | 'quorate /redis'
-  | 'redis-semaphore 5.8'
+  | 'redis-semaphore 6.0'
   | 'redlock 4.2'
   | 'redlock 5 beta'
   | 'quorate /redlock, 3 servers'
@@ -106,7 +104,7 @@ const contenders: Readonly<Record<RedisContender, () => Acquire>> = {
   'raw, once more': raw,
   'the commands of /redis alone': commandsAlone,
   'quorate /redis': () => own(redisBackend(connect())),
-  'redis-semaphore 5.8': semaphore,
+  'redis-semaphore 6.0': semaphore,
   'redlock 4.2': () => redlock4(ports.slice(0, 1)),
   'redlock 5 beta': redlock5,
   'quorate /redlock, 3 servers': () => own(redlockBackend(ports.map(connect))),

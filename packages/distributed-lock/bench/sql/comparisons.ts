@@ -6,9 +6,9 @@ import { systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import advisoryLock from 'advisory-lock';
 import { createPool } from 'mysql2/promise';
 import { Client, Pool } from 'pg';
+import { advisoryLock } from '../peers.js';
 import type { Work } from '../serve.js';
 
 const AT_ONCE = 64;
@@ -65,7 +65,7 @@ function pooledNamed(url: string): Work {
 }
 
 function advisoryLockOfNpm(url: string): Work {
-  const createMutex = advisoryLock.default(url);
+  const createMutex = advisoryLock(url);
   const mutexes = keys.map((key) => createMutex(key));
   return async (worker) => {
     const unlock = await mutexes[worker]?.lock();

@@ -35,7 +35,7 @@ export async function measureLimit(stage: Stage, size: Size): Promise<void> {
 
 /** The libraries take turns, a backlog each. An extra round at the start warms them up. */
 async function takeTurns(
-  { peers, node, profile, database }: Stage,
+  { peers, profile, database }: Stage,
   { rounds, count }: Size,
   limit?: BacklogSetup['limit'],
 ): Promise<Rounds[]> {
@@ -49,7 +49,7 @@ async function takeTurns(
       peers,
       limit,
     };
-    const child = runScript(new URL('backlog-service.ts', import.meta.url), setup, profile, node);
+    const child = runScript(new URL('backlog-service.ts', import.meta.url), setup, profile);
     await ask(child, undefined);
     all.push({ library, child, enqueued: [] as number[], run: [] as number[], promoted: [] as number[] });
   }

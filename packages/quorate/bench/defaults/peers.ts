@@ -5,10 +5,10 @@ import { type Contender, countRows, type Events, type Placed, type Site, STEPS }
 
 export const VERSIONS = {
   '@dbos-inc/dbos-sdk': '5.3.0',
-  bullmq: '6.7.12',
-  'graphile-worker': '0.18.0',
-  ioredis: '6.0.0',
-  'pg-boss': '12.40.0',
+  bullmq: '6.9.14',
+  'graphile-worker': '0.18.1',
+  ioredis: '6.2.0',
+  'pg-boss': '12.45.0',
 };
 
 /** The size of the batches that Quorate's relay claims by default. */

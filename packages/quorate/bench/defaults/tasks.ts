@@ -11,7 +11,6 @@ const MEAN_PAUSE_MS = 100;
 export interface TaskStage {
   readonly samples: number;
   readonly peers: string;
-  readonly node: string;
   readonly profile: string | undefined;
   /** Creates a database, and returns its address. */
   readonly database: (name: string) => Promise<string>;
@@ -20,17 +19,10 @@ export interface TaskStage {
 }
 
 /** The libraries take turns, one task at a time. It ends all processes of the benchmark. */
-export async function measureTasks({
-  samples,
-  peers,
-  node,
-  profile,
-  database,
-  event,
-}: TaskStage): Promise<void> {
+export async function measureTasks({ samples, peers, profile, database, event }: TaskStage): Promise<void> {
   await using redis = await isolated('redis', { settings: { appendonly: 'yes' } });
   const start = async (setup: TaskSetup): Promise<(command: TaskCommand, id?: string) => Promise<number>> => {
-    const child = runScript(new URL('task-service.ts', import.meta.url), setup, profile, node);
+    const child = runScript(new URL('task-service.ts', import.meta.url), setup, profile);
     await ask(child, undefined);
     return (...command) => ask(child, command);
   };

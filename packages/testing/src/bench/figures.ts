@@ -31,8 +31,3 @@ export function recordServer(server: string, version: string): void {
 export function recordLibrary(library: string, version: string): void {
   record({ library, version });
 }
-
-/** Records the version of Node that ran the contenders, if it is not the one that runs the benchmark. */
-export function recordNode(node: string): void {
-  record({ node });
-}

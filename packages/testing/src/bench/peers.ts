@@ -1,32 +1,35 @@
 /** Libraries that a benchmark compares with, and that the workspace does not depend on. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { hash } from 'node:crypto';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { condaPrograms } from '../conda.js';
-import { recordLibrary, recordNode } from './figures.js';
+import { recordLibrary } from './figures.js';
+
+type Versions = Readonly<Record<string, string>>;
+
+const CACHE = join(import.meta.dirname, '../../../../node_modules/.cache/bench-peers');
 
 /**
- * Installs exact `versions` into a cache of the package in `packageFolder`, which later runs use again. Returns the path of a
- * manifest, from which `createRequire` loads them.
+ * Installs exact `versions` into a folder of their own, unless an earlier call did. Returns the path of a manifest, from which
+ * `createRequire` loads them. A benchmark calls it before it starts its processes, so that they do not all install at once.
  */
-export function installPeers(packageFolder: string, versions: Readonly<Record<string, string>>): string {
-  const folder = join(packageFolder, 'node_modules/.cache/peers');
-  mkdirSync(folder, { recursive: true });
+export function installPeers(versions: Versions): string {
+  const text = JSON.stringify({ dependencies: versions });
+  const folder = join(CACHE, hash('sha256', text).slice(0, 12));
   const manifest = join(folder, 'package.json');
-  writeFileSync(manifest, JSON.stringify({ dependencies: versions }));
-  const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--no-engine-strict', '--loglevel=error'];
-  execFileSync('npm', ['install', '--prefix', folder, ...flags], { cwd: folder });
-  for (const [name, version] of Object.entries(versions)) recordLibrary(name, version);
+  // npm writes this file last.
+  if (!existsSync(join(folder, 'package-lock.json'))) {
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(manifest, text);
+    const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--no-engine-strict', '--loglevel=error'];
+    execFileSync('npm', ['install', '--prefix', folder, ...flags], { cwd: folder });
+  }
+  for (const [name, version] of Object.entries(versions)) recordLibrary(name, version.replace(/.*@/, ''));
   return manifest;
 }
 
-/** The path of a Node of at least version `major`: the one that runs this process, or else conda-forge's. */
-export async function nodeOfAtLeast(major: number): Promise<string> {
-  if (Number.parseInt(process.versions.node) >= major) return process.execPath;
-  const programs = await condaPrograms('nodejs=24');
-  if (programs === undefined)
-    throw new Error(`This benchmark needs Node ${major} or newer, or micromamba, which can fetch it.`);
-  const node = join(programs, 'node');
-  recordNode(execFileSync(node, ['--print', 'process.versions.node'], { encoding: 'utf8' }).trim());
-  return node;
+/** Installs `versions` as `installPeers` does, and returns the function that loads them. */
+export function loadPeers(versions: Versions): (name: string) => unknown {
+  return createRequire(installPeers(versions));
 }

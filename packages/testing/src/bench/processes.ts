@@ -35,20 +35,10 @@ function track(child: ChildProcess): ChildProcess {
   return child;
 }
 
-/** Runs a script with one argument, in JSON. `execPath` names another Node to run it. */
-export function runScript(
-  script: URL,
-  argument: unknown,
-  profile: string | undefined,
-  execPath = process.execPath,
-): ChildProcess {
+/** Runs a script with one argument, in JSON. */
+export function runScript(script: URL, argument: unknown, profile: string | undefined): ChildProcess {
   const flags = profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profile}`];
-  return track(
-    fork(script, [JSON.stringify(argument)], {
-      execPath,
-      execArgv: [...process.execArgv, ...flags],
-    }),
-  );
+  return track(fork(script, [JSON.stringify(argument)], { execArgv: [...process.execArgv, ...flags] }));
 }
 
 export function runProgram(command: string, args: readonly string[]): ChildProcess {

@@ -1,11 +1,24 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { type BrokerOptions, type Context, ServiceBroker } from 'moleculer';
+import { loadPeers } from '@quorate/testing/bench';
 import { type Client, type Contender, TEXT } from './contender.js';
+import { PEERS } from './peers.js';
 
-type Transporter = NonNullable<BrokerOptions['transporter']>;
+type Transporter = string | { readonly type: string; readonly options: object };
 
-function broker(nodeID: string, namespace: string, transporter: Transporter): ServiceBroker {
+/** The part of moleculer's `ServiceBroker` that is used. */
+interface Broker {
+  createService(schema: object): void;
+  start(): Promise<void>;
+  waitForServices(name: string, timeoutMs: number): Promise<void>;
+  call(action: string, params: object): Promise<unknown>;
+  emit(event: string, params: object): Promise<unknown>;
+}
+const { ServiceBroker } = loadPeers(PEERS.moleculer)('moleculer') as {
+  ServiceBroker: new (options: object) => Broker;
+};
+
+function broker(nodeID: string, namespace: string, transporter: Transporter): Broker {
   return new ServiceBroker({ nodeID, namespace, logger: false, metrics: false, tracing: false, transporter });
 }
 
@@ -24,16 +37,16 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-async function serve(server: ServiceBroker, received: () => void): Promise<void> {
+async function serve(server: Broker, received: () => void): Promise<void> {
   server.createService({
     name: 'bench',
-    actions: { echo: ({ params }: Context<{ text: string }>) => params.text },
+    actions: { echo: ({ params }: { params: { text: string } }) => params.text },
     events: { 'bench.count': () => received() },
   });
   await server.start();
 }
 
-async function connect(client: ServiceBroker): Promise<Client> {
+async function connect(client: Broker): Promise<Client> {
   await client.start();
   await client.waitForServices('bench', 60_000);
   let batch = 0;

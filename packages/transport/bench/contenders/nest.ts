@@ -1,25 +1,41 @@
-import 'reflect-metadata';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { Controller, Module } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
-import {
-  type ClientOptions,
-  ClientProxyFactory,
-  EventPattern,
-  MessagePattern,
-  type MicroserviceOptions,
-  type MqttOptions,
-  type NatsOptions,
-  type RedisOptions,
-  type RmqOptions,
-  type TcpClientOptions,
-  type TcpOptions,
-  Transport,
-} from '@nestjs/microservices';
-import { firstValueFrom, NEVER } from 'rxjs';
+import { loadPeers } from '@quorate/testing/bench';
 import type { BrokerName } from '../../test/integration/brokers.js';
 import { type Client, type Contender, TEXT } from './contender.js';
+import { PEERS } from './peers.js';
+
+/** The parts of Nest and RxJS that are used. */
+interface Options {
+  readonly transport: number;
+  readonly options: object;
+}
+interface Observable {
+  subscribe(): void;
+}
+interface ClientProxy extends Record<'send' | 'emit', (pattern: string, data: string) => Observable> {
+  connect(): Promise<unknown>;
+}
+const load = loadPeers(PEERS.nest);
+const { Controller, Module } = load('@nestjs/common') as Record<
+  'Controller' | 'Module',
+  (options?: object) => ClassDecorator
+>;
+const { NestFactory } = load('@nestjs/core') as {
+  NestFactory: {
+    createMicroservice(module: object, options: object): Promise<{ listen(): Promise<unknown> }>;
+  };
+};
+const { ClientProxyFactory, EventPattern, MessagePattern, Transport } = load('@nestjs/microservices') as {
+  ClientProxyFactory: { create(options: Options): ClientProxy };
+  EventPattern: (pattern: string) => MethodDecorator;
+  MessagePattern: (pattern: string) => MethodDecorator;
+  Transport: Record<'TCP' | 'REDIS' | 'MQTT' | 'NATS' | 'RMQ', number>;
+};
+const { firstValueFrom, NEVER } = load('rxjs') as {
+  firstValueFrom: (source: Observable, options?: object) => Promise<unknown>;
+  NEVER: Observable;
+};
 
 /** A request that is never answered. */
 const HOLD = 'hold';
@@ -28,7 +44,7 @@ let count = (): void => {};
 
 /** Decorators are applied by hand: the benchmark's compiler does not emit the legacy ones. */
 class EchoController {
-  echo(text: string): string | typeof NEVER {
+  echo(text: string): string | Observable {
     return text === HOLD ? NEVER : text;
   }
 
@@ -49,17 +65,13 @@ class EchoModule {
 }
 Module({ controllers: [EchoController] })(EchoModule);
 
-async function serve(options: MicroserviceOptions, received: () => void): Promise<void> {
+async function serve(options: Options, received: () => void): Promise<void> {
   count = received;
-  // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- its options are an object by all its documentation
-  const app = await NestFactory.createMicroservice<MicroserviceOptions>(EchoModule, {
-    ...options,
-    logger: false,
-  });
+  const app = await NestFactory.createMicroservice(EchoModule, { ...options, logger: false });
   await app.listen();
 }
 
-async function connect(options: ClientOptions): Promise<Client> {
+async function connect(options: Options): Promise<Client> {
   const client = ClientProxyFactory.create(options);
   await client.connect();
   if (options.transport === Transport.MQTT) {
@@ -81,7 +93,7 @@ async function connect(options: ClientOptions): Promise<Client> {
   };
 }
 
-const tcp = (port: number): TcpOptions & TcpClientOptions => ({
+const tcp = (port: number): Options => ({
   transport: Transport.TCP,
   options: { host: '127.0.0.1', port },
 });
@@ -102,7 +114,7 @@ export const nest: Contender = {
 /** Its patterns are the names of the channels, so only one pair can be at work at a time. */
 export const nestOver = (kind: BrokerName, url: string): Contender => {
   const { hostname: host, port } = new URL(url);
-  const all: Record<BrokerName, RedisOptions | MqttOptions | NatsOptions | RmqOptions> = {
+  const all: Record<BrokerName, Options> = {
     redis: { transport: Transport.REDIS, options: { host, port: Number(port) } },
     mqtt: { transport: Transport.MQTT, options: { url } },
     nats: { transport: Transport.NATS, options: { servers: [url] } },
