@@ -1,6 +1,5 @@
 // Runs `changeset version` and completes what it wrote, for `npm run release:version`.
 //
-// - The range of a peer of ours begins at its current minor version, because a package may use all that this version has.
 // - The instrumentation for OpenTelemetry gets the version of its package.
 // - Each new version in a changelog gets today's date, and that of `quorate` gets the entries of all packages.
 // - A new version of `quorate` is recorded with the versions of all packages, and gets its column in docs/upgrading.md.
@@ -10,7 +9,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { withDate, withEntriesOf } from './changelogs.mjs';
 import { recordVersions, writeVersionsTable } from './generate/package-versions.mjs';
-import { folderOf, isOurs, manifestOf, published, root } from './packed.mjs';
+import { manifestOf, published, root } from './packed.mjs';
 
 const before = new Map(published().map((name) => [name, manifestOf(name).version]));
 const changeset = createRequire(import.meta.url).resolve('@changesets/cli/bin.js');
@@ -25,13 +24,6 @@ const others = released
 for (const name of released) {
   const dated = withDate(readFileSync(changelogOf(name), 'utf8'), today);
   writeFileSync(changelogOf(name), name === 'quorate' ? withEntriesOf(dated, others) : dated);
-}
-
-for (const name of published()) {
-  const manifest = manifestOf(name);
-  for (const peer of Object.keys(manifest.peerDependencies ?? {}).filter(isOurs))
-    manifest.peerDependencies[peer] = `^${manifestOf(folderOf(peer)).version.replace(/\d+$/, '0')}`;
-  writeFileSync(join(root, 'packages', name, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
 }
 
 const instrumentation = join(root, 'packages/opentelemetry/src/instrumentation.ts');

@@ -17,12 +17,11 @@ const published = readdirSync(packages)
   .map((folder) => JSON.parse(readFileSync(join(packages, folder, 'package.json'), 'utf8')) as Manifest)
   .filter((one) => one.private !== true);
 
-it('dependencies are pinned, and peers range from their current minor version', () => {
+it('our packages require exact versions of each other, also as peers', () => {
   for (const { name, dependencies = {}, peerDependencies = {} } of published) {
     for (const { name: used, version } of published) {
       if (used in dependencies) expect(dependencies[used], `${used} in ${name}`).toBe(version);
-      if (used in peerDependencies)
-        expect(peerDependencies[used], `${used} in ${name}`).toBe(`^${version.replace(/\d+$/, '0')}`);
+      if (used in peerDependencies) expect(peerDependencies[used], `${used} in ${name}`).toBe(version);
     }
   }
 });
