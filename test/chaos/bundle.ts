@@ -9,9 +9,6 @@ import type { quorate } from 'quorate';
 import { LAST_RELEASE } from '../../scripts/releases.js';
 import type { Database } from './bank/protocol.js';
 
-/** Release 1.0.0, the first with events between services. */
-const FIRST_MAJOR = 'cfa8f814';
-
 const root = join(import.meta.dirname, '../..');
 
 /** The replica's programs. Each is made when it is first needed, and serves any number of runs. */
@@ -19,7 +16,6 @@ export class Programs implements Disposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
   readonly #bundles = new Map<string, Promise<string>>();
   #lastRelease: Promise<string> | undefined;
-  #firstMajor: Promise<string> | undefined;
 
   current(database: Database): Promise<string> {
     const name = database === 'mongodb' ? 'mongodb-replica' : 'sql-replica';
@@ -51,15 +47,12 @@ export class Programs implements Disposable {
     return bundle(join(folder, 'payments.ts'), join(this.#folder, 'payments.mjs'));
   }
 
-  /** The function `quorate` of release 1.0.0, loaded into this process. */
-  async quorateOfFirstMajor(): Promise<typeof quorate> {
-    const tree = join(this.#folder, 'first-major');
-    this.#firstMajor ??= bundle(
-      join(unpack(FIRST_MAJOR, tree), 'packages/quorate/src/index.ts'),
-      `${tree}.mjs`,
+  /** The function `quorate` of the last release, loaded into this process. */
+  async quorateOfLastRelease(): Promise<typeof quorate> {
+    const file = await this.#once('old-quorate', () =>
+      join(unpack(LAST_RELEASE, join(this.#folder, 'old-quorate')), 'packages/quorate/src/index.ts'),
     );
-    return ((await import(pathToFileURL(await this.#firstMajor).href)) as { quorate: typeof quorate })
-      .quorate;
+    return ((await import(pathToFileURL(file).href)) as { quorate: typeof quorate }).quorate;
   }
 
   [Symbol.dispose](): void {
@@ -101,7 +94,6 @@ async function bundle(entry: string, outfile: string): Promise<string> {
     bundle: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
     conditions: ['@quorate/source'],
     nodePaths: [join(root, 'node_modules')],
     // The drivers are CommonJS.

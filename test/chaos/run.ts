@@ -1,4 +1,4 @@
-// One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
+// One run: start the bank, upgrade it and roll it back, inflict the faults, wait for it to recover, close it, and audit the books.
 import { describeError, systemRuntime } from '@quorate/runtime';
 import { LAST_RELEASE } from '../../scripts/releases.js';
 import { type Database, LOCKS, ORDERS_PER_SECOND, trueTimeUs } from './bank/protocol.js';
@@ -66,7 +66,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { retriesStart: false })));
     await untilAllWorks(fleet);
-    await upgrade(plan, world, say);
+    if (isOld) await upgrade(plan, world, firstProgram, say);
     const lanes = await Promise.allSettled([
       ...plan.lanes.map((lane) => inflictAll(lane, world, say)),
       ...(plan.hasDeadlyTask
@@ -98,14 +98,20 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   return { findings, counts, warnings };
 }
 
-/** Replaces one replica after the other. No fault falls into this time: the last release has its own known ones. */
-async function upgrade(plan: Plan, { fleet, program }: World, say: Say): Promise<void> {
-  for (const role of plan.upgrade) {
-    say(`upgrade ${role}`);
-    const old = fleet.of(role);
-    await fleet.start(role, program, { retriesStart: false });
-    await fleet.close(old);
-    await pause(MIXED_MS);
+/**
+ * Upgrades, rolls back and upgrades again, one replica after the other. No fault falls into this time: the last release has its own
+ * known ones.
+ */
+async function upgrade(plan: Plan, { fleet, program }: World, lastRelease: string, say: Say): Promise<void> {
+  for (const next of [program, lastRelease, program]) {
+    for (const role of plan.upgrade) {
+      say(`${next === program ? 'upgrade' : 'roll back'} ${role}`);
+      const replaced = fleet.of(role);
+      await fleet.start(role, next, { retriesStart: false });
+      await fleet.close(replaced);
+      await pause(MIXED_MS);
+    }
+    await untilAllWorks(fleet);
   }
 }
 

@@ -1,6 +1,6 @@
 // @tier slow
 // A released copy of the packages and today's share one process and one connection, and so the values of `processWide`.
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,6 +20,7 @@ import { createConnection, createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { unpack } from '../../scripts/behaviour/tree.ts';
+import { LAST_RELEASE } from '../../scripts/releases.ts';
 
 const root = join(import.meta.dirname, '../..');
 const today = {
@@ -47,7 +48,6 @@ async function load(commit: string): Promise<Copy> {
       outfile,
       bundle: true,
       platform: 'node',
-      target: 'node20',
       conditions: ['@quorate/source'],
       nodePaths: [join(root, 'node_modules')],
       logLevel: 'error',
@@ -58,8 +58,7 @@ async function load(commit: string): Promise<Copy> {
   }
 }
 
-const commits = Object.keys(JSON.parse(readFileSync(join(root, 'api/behaviour.json'), 'utf8')) as object);
-const releases = { '1.2.0': await load('d0b7f6f8'), 'the last release': await load(String(commits.at(-1))) };
+const released = await load(LAST_RELEASE);
 
 const [postgres, mysql] = [await freshDatabase('postgres'), await freshDatabase('mysql')];
 const [pool, mysqlPool] = [new pg.Pool({ connectionString: postgres.url }), createPool(mysql.url)];
@@ -125,7 +124,7 @@ let ids = 0;
 const publish = (copy: Copy, tx: SqlTransaction, topic: string) =>
   copy.createOutbox().publish(tx, { topic, id: String(ids++), payload: 1, onceForMs: 60_000 });
 
-describe.each(Object.entries(releases))('beside %s', (_, released) => {
+describe('beside the last release', () => {
   const pairs = [
     [released, today],
     [today, released],

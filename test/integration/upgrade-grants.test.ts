@@ -1,13 +1,10 @@
 // @tier slow
-// The owner migrates while the processes of an earlier release run under a role that has only that release's `printGrants`.
+// The owner migrates, and the service's role has only the `printGrants` of the tables as they were before.
 import { outboxSchema } from '@quorate/outbox';
 import { inSchema, migrate, type MigrationSet, printGrants, printMigrations } from '@quorate/sql';
 import { qualify } from '@quorate/sql/internal';
-import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { tccSagaSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
-import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { expect, onTestFinished, test } from 'vitest';
 import { setsFor, shippedSets, upTo } from '../stored/migration-sets.js';
@@ -75,32 +72,31 @@ test('after each migration on PostgreSQL, a role reaches all that its routines n
   expect(await routinesOf(stranger)).toEqual([]);
 });
 
-/** The ways in which releases 3 and 4 publish one message: from the library, and from the user's SQL. */
-const PUBLISH = `call outbox_publish_hashed('placed', 'a', '1', '{}', gen_random_uuid()::text, 0, 7, 7);
-  select outbox_publish('placed', 'b', '2')`;
-
 test.for([
-  { release: 3, last: 10, way: 'migrate', schema: undefined },
-  { release: 4, last: 13, way: 'migrate', schema: undefined },
-  { release: 4, last: 13, way: 'migrate', schema: 'billing' },
-  { release: 4, last: 13, way: 'printed SQL', schema: undefined },
-  { release: 4, last: 13, way: 'printed SQL', schema: 'billing' },
-])('release $release publishes after each later migration, by $way, in the schema $schema', async (row) => {
-  const { last, way, schema } = row;
-  const { owner, role, asService } = await strictPostgres();
-  const own = (text: string) => qualify('postgres', schema, text);
-  await migrate(inSchema(owner, schema), upTo(outboxSchema, last));
-  await owner.query(printGrants('postgres', [upTo(outboxSchema, last)], { role, schema }));
-  // An idle relay asks for notifications, so that a publisher takes its longest path.
-  await owner.query(own(`update outbox_settings set notify_until = now() + interval '1 hour'`));
-  const later = idsOf(outboxSchema).filter((id) => id > last);
-  for (const id of later) {
-    if (way === 'migrate') await migrate(inSchema(owner, schema), upTo(outboxSchema, id));
-    else await owner.query(printMigrations('postgres', upTo(outboxSchema, id), { from: id, schema }));
-    await asService(own(PUBLISH));
-  }
-  expect((await owner.query(own('select from outbox_message'))).rowCount).toBe(2 * later.length);
-});
+  { way: 'migrate', schema: undefined },
+  { way: 'migrate', schema: 'billing' },
+  { way: 'printed SQL', schema: undefined },
+  { way: 'printed SQL', schema: 'billing' },
+])(
+  "the user's SQL publishes after each migration, by $way, in the schema $schema",
+  async ({ way, schema }) => {
+    // Later migrations make `outbox_publish` call new routines.
+    const last = 13;
+    const { owner, role, asService } = await strictPostgres();
+    const own = (text: string) => qualify('postgres', schema, text);
+    await migrate(inSchema(owner, schema), upTo(outboxSchema, last));
+    await owner.query(printGrants('postgres', [upTo(outboxSchema, last)], { role, schema }));
+    // An idle relay asks for notifications, so that a publisher takes its longest path.
+    await owner.query(own(`update outbox_settings set notify_until = now() + interval '1 hour'`));
+    const later = idsOf(outboxSchema).filter((id) => id > last);
+    for (const id of later) {
+      if (way === 'migrate') await migrate(inSchema(owner, schema), upTo(outboxSchema, id));
+      else await owner.query(printMigrations('postgres', upTo(outboxSchema, id), { from: id, schema }));
+      await asService(own(`select outbox_publish('placed', 'b', '2')`));
+    }
+    expect((await owner.query(own('select from outbox_message'))).rowCount).toBe(later.length);
+  },
+);
 
 test.for([undefined, 'Path'])(
   'a role gains only what its routines call, with the path %s',
@@ -128,47 +124,4 @@ test('a routine that everybody could run stays so when the default has changed s
   await owner.query('alter default privileges revoke execute on routines from public');
   await migrate(owner, upTo(outboxSchema, 16));
   expect(await routinesOf(stranger)).toEqual([...had, 'outbox_identity', 'outbox_notify'].sort());
-});
-
-// The new tables hang on `saga_instance`, so a deletion of release 4 reaches them.
-const LABEL = `insert into saga_instance_label (label, id) values ('tenant=a', 'o1')`;
-const SAGA = `insert into saga_instance (id, definition, version, shape, status, input, state, fence, attempts, {columns})
-  values ('o1', 'checkout', 1, '', 'completed', 'null', '{}', 1, 1, {values})`;
-
-test('release 4 prunes a saga that has rows in newer tables, on PostgreSQL', async () => {
-  const { owner, role, asService } = await strictPostgres();
-  await migrate(owner, upTo(tccSagaSchema, 4));
-  await owner.query(printGrants('postgres', [upTo(tccSagaSchema, 4)], { role }));
-  await migrate(owner, tccSagaSchema);
-  await asService(SAGA.replace('{columns}', 'deadline_ms, next_run_at').replace('{values}', '0, now()'));
-  await owner.query(LABEL);
-  await asService('delete from saga_instance');
-  expect((await owner.query('select from saga_instance_label')).rowCount).toBe(0);
-});
-
-test('release 4 prunes a saga that has rows in newer tables, on MySQL', async () => {
-  await using fresh = await freshDatabase('mysql');
-  const role = fresh.name;
-  const url = Object.assign(new URL(fresh.url), { username: role, password: 'Service-1' }).href;
-  const pools = [createPool(fresh.url), createPool(url)] as const;
-  const [owner, service] = [mysqlDatabase(pools[0]), mysqlDatabase(pools[1])];
-  await owner.query(`create user ${role} identified by 'Service-1'`);
-  try {
-    await migrate(owner, upTo(tccSagaSchema, 4));
-    for (const grant of printGrants('mysql', [upTo(tccSagaSchema, 4)], { role })
-      .trim()
-      .split('\n'))
-      await owner.query(grant);
-    await migrate(owner, tccSagaSchema);
-    expect(await migrate(service, upTo(tccSagaSchema, 4))).toEqual({ applied: [] });
-    await service.query(
-      SAGA.replace('{columns}', 'limit_ms, next_run_ms, mail, created_ms').replace('{values}', `0, 0, '', 0`),
-    );
-    await owner.query(LABEL);
-    await service.query('delete from saga_instance');
-    expect((await owner.query('select 1 from saga_instance_label')).rows).toEqual([]);
-  } finally {
-    await owner.query(`drop user ${role}`);
-    await Promise.all(pools.map((pool) => pool.end()));
-  }
 });

@@ -178,7 +178,7 @@ export async function runServices(options: ServicesOptions): Promise<Outcome> {
   }
   if (runs('changes'))
     outcomes.push(
-      await runChanges({ ...options, server, firstRelease: await programs.quorateOfFirstMajor() }),
+      await runChanges({ ...options, server, lastRelease: await programs.quorateOfLastRelease() }),
     );
   return {
     findings: outcomes.flatMap(({ findings }) => findings),

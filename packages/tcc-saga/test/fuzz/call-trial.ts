@@ -2,8 +2,7 @@
 //
 // A request may be lost, lose its answer, or arrive again later. Between two requests a deployment may change fees, lists, paths,
 // secrets and schemas, and either database may be backed up or restored. Sagas are pruned, and their ids are used again.
-// In a rolling upgrade, each coordinator and each replica is of an earlier release or of today's. Those releases have faults of
-// their own, so such an episode has a new id, and changes nothing.
+// In a rolling upgrade, each coordinator and each replica is of the last release or of today's.
 import { setImmediate } from 'node:timers/promises';
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
@@ -21,10 +20,10 @@ import {
   type Item,
   SECRET,
 } from './call-world.js';
-import type { Kit, Releases } from './earlier-releases.js';
+import type { Kit } from './earlier-releases.js';
 
 interface Options {
-  readonly releases?: Releases | undefined;
+  readonly release?: Kit | undefined;
   /** Counts what was drawn. */
   readonly count?: (what: string) => void;
 }
@@ -40,7 +39,7 @@ export async function wrongCallOf(seed: number, options: Options = {}): Promise<
   const real = globalThis.fetch;
   try {
     for (let number = 0; number < EPISODES; number++) {
-      const episode = new Episode(trial, number);
+      const episode = new Episode(trial);
       globalThis.fetch = (url, init) => episode.request(url as string, init ?? {});
       const fault = await episode.run();
       if (fault !== undefined) return `seed ${String(seed)}: ${fault}\n  ${trial.story.join('\n  ')}`;
@@ -58,12 +57,12 @@ class Trial {
   readonly runtime;
   readonly participants: Disk;
   readonly services: Readonly<Record<'shop' | 'club', Sagas>>;
-  /** The earlier releases. They run only on SQLite. */
-  readonly releases: Releases | undefined;
+  /** The last release. It runs only on SQLite. */
+  readonly release: Kit | undefined;
   readonly kind: 'function' | 'declared' | 'tcc';
   readonly story: string[] = [];
   /** Copies of requests that are still on their way. */
-  late: { readonly id: string; readonly isOfUpgrade: boolean; deliver(): Promise<unknown> }[] = [];
+  late: (() => Promise<unknown>)[] = [];
 
   constructor(
     seed: number,
@@ -75,7 +74,7 @@ class Trial {
     const isSql = this.random() < 0.2;
     const open = (): Sagas => (isSql ? new Disk(runtime, IMAGES.sagas) : new SagasInMemory(runtime));
     this.services = { shop: open(), club: open() };
-    this.releases = isSql ? options.releases : undefined;
+    this.release = isSql ? options.release : undefined;
     this.kind = this.pick(['function', 'declared', 'tcc']);
   }
 
@@ -94,7 +93,8 @@ class Episode {
   readonly #trial: Trial;
   readonly #service: 'shop' | 'club';
   readonly #id: string;
-  readonly #earlier: 4 | 5 | undefined;
+  /** The code that runs beside today's. Outside an upgrade, it is today's too. */
+  readonly #other: Kit;
   #isRefused: boolean;
   readonly #lists: string[][];
   readonly #deployed = { fee: 490, path: '/v1', servedPath: '/v1' };
@@ -109,14 +109,12 @@ class Episode {
   /** Set once the saga has a reason to turn back, although its last step would not refuse. */
   #mayTurn = false;
 
-  constructor(trial: Trial, number: number) {
+  constructor(trial: Trial) {
     this.#trial = trial;
     this.#service = trial.pick(['shop', 'shop', 'club']);
-    this.#earlier = trial.releases && trial.pick([4, 5, undefined, undefined]);
-    this.#id = this.#earlier === undefined ? trial.pick(['1', '1', '2']) : `upgrade ${String(number)}`;
-    // The id of an upgrade may come again, so that rows of earlier releases meet a new incarnation.
-    if (this.#earlier === undefined && trial.random() < 0.3)
-      this.#id = trial.services[this.#service].all().at(-1)?.id ?? this.#id;
+    this.#other = trial.release === undefined ? kit : trial.pick([trial.release, kit]);
+    this.#id = trial.pick(['1', '1', '2']);
+    if (trial.random() < 0.3) this.#id = trial.services[this.#service].all().at(-1)?.id ?? this.#id;
     this.#isRefused = trial.random() < 0.5;
     this.#lists = [trial.pick(LISTS)];
     this.#faultsLeft = trial.pick([0, 2, 4, 6]);
@@ -126,7 +124,7 @@ class Episode {
     const trial = this.#trial;
     const disk = trial.services[this.#service];
     trial.tell(`saga: ${trial.kind}`, `${this.#id} of ${this.#service}`);
-    if (this.#earlier !== undefined) trial.tell(`upgrade from release ${String(this.#earlier)}`);
+    if (this.#other !== kit) trial.tell('upgrade from the last release');
     await this.#freeTheId();
     this.#backups.sagas = disk.backup();
 
@@ -149,10 +147,14 @@ class Episode {
     if (!this.#isRefused && !this.#mayTurn && ['compensated', 'cancelled'].includes(status))
       return 'a good order was turned back';
     const isTcc = trial.kind === 'tcc';
-    const both = this.#earlier === undefined ? ['bank both gift', 'stock both gift'] : ['bank both gift'];
     return faultIn(lines, {
       status,
-      calls: ['bank charge fee', ...both, ...(isTcc ? [] : ['stock ship parcel'])],
+      calls: [
+        'bank charge fee',
+        'bank both gift',
+        'stock both gift',
+        ...(isTcc ? [] : ['stock ship parcel']),
+      ],
       lists: isTcc ? [] : this.#lists,
       hasLostLines: this.#hasLostLines,
     });
@@ -165,16 +167,11 @@ class Episode {
     const outage = trial.runtime.now() < (this.#outage?.untilMs ?? 0) ? this.#outage?.fault : undefined;
     const { hostname, pathname } = new URL(url);
     const deliver = async (fault?: 'secret' | 'schema'): Promise<{ status: number; text: string }> => {
-      const release = trial.pick([this.#earlier ?? 'today', 'today']);
-      const replica = { contract: hostname.replace('.invalid', '') as ContractName, release, fault };
-      const body = release === 4 ? (JSON.parse(init.body as string) as unknown) : init.body;
+      const from = trial.pick([this.#other, kit]);
+      const replica = { contract: hostname.replace('.invalid', '') as ContractName, from, fault };
       let answer = { status: 500, text: '' };
-      await handlerOf(
-        trial.participants,
-        replica,
-        trial.releases,
-      )(
-        { headers: init.headers as Record<string, string>, body },
+      await handlerOf(trial.participants, replica)(
+        { headers: init.headers as Record<string, string>, body: init.body },
         { status: (status) => ({ send: (json) => (answer = { status, text: JSON.stringify(json) }) }) },
       );
       return answer;
@@ -185,8 +182,7 @@ class Episode {
 
     const fault = this.#faultsLeft > 0 && trial.random() < 0.3 ? this.#drawFault() : undefined;
     if (fault !== undefined) trial.tell(fault, `at the ${op} of ${branch} ${String(seq)}`);
-    if (fault === 'late copy' || fault === 'late request')
-      trial.late.push({ id: this.#id, isOfUpgrade: this.#earlier !== undefined, deliver });
+    if (fault === 'late copy' || fault === 'late request') trial.late.push(deliver);
     if (fault === 'late request') throw lost;
     this.#requests++;
     try {
@@ -204,7 +200,6 @@ class Episode {
   #drawFault() {
     this.#faultsLeft--;
     const always = ['lost answer', 'late copy', 'late request', 'late delivery', 'restart'] as const;
-    if (this.#earlier !== undefined) return this.#trial.pick(always);
     const deployments = [
       'new fee',
       'new list',
@@ -263,7 +258,7 @@ class Episode {
   async #deliverLate(): Promise<void> {
     this.#isLateDue = false;
     const all = this.#trial.late.splice(0);
-    for (const request of all) await request.deliver();
+    for (const deliver of all) await deliver();
     // Some come once more, in a later episode.
     this.#trial.late.push(...all.filter(() => this.#trial.random() < 0.5));
   }
@@ -278,20 +273,17 @@ class Episode {
     if (this.#status() === undefined) return;
     await using client = kit.createCoordinator({ db: services[this.#service].db, runtime });
     this.#trial.tell('id used again');
-    // Earlier releases know no incarnations, so the manual allows this only once their last request has arrived.
-    this.#trial.late = this.#trial.late.filter(({ id, isOfUpgrade }) => !isOfUpgrade || id !== this.#id);
     await client.prune({ olderThanMs: 60_000 });
   }
 
   /** Runs one process of the calling service, until the saga ends or something has to change. */
   async #runCoordinator(untilMs: number): Promise<string> {
-    const { runtime, services, releases } = this.#trial;
-    const release = this.#trial.pick([this.#earlier, undefined]);
-    const from = release === undefined ? kit : (releases?.[release] ?? kit);
-    const definition = this.#definition(from, release === 4 ? kit : from);
+    const { runtime, services } = this.#trial;
+    const from = this.#trial.pick([this.#other, kit]);
+    const definition = this.#definition(from);
     const coordinator = from.createCoordinator({
       db: services[this.#service].db,
-      ...(release !== 4 && { service: this.#service }),
+      service: this.#service,
       runtime,
       definitions: [definition],
       pollMs: 5_000,
@@ -322,17 +314,16 @@ class Episode {
   }
 
   /** The saga as it is deployed now. Each input has the time at which it was computed. */
-  #definition(from: Kit, clients: Kit): kit.AnyDefinition {
+  #definition(from: Kit): kit.AnyDefinition {
     const { kind, runtime } = this.#trial;
     const { fee, path } = this.#deployed;
-    const isUpgrade = this.#earlier !== undefined;
     const at = (name: ContractName) =>
-      contractOf(name, clients).at(`http://${name}.invalid${path}`, { secret: SECRET });
+      contractOf(name, from).at(`http://${name}.invalid${path}`, { secret: SECRET });
     const [bank, stock] = [at('bank'), at('stock')];
-    const item = (name: string): Item => ({ item: name, cents: fee, at: isUpgrade ? 0 : runtime.now() });
+    const item = (name: string): Item => ({ item: name, cents: fee, at: runtime.now() });
     const lines = (): Item[] => (this.#lists.at(-1) ?? []).map(item);
     const both = async (call: kit.CallContext): Promise<void> => {
-      for (const client of isUpgrade ? [bank] : [bank, stock]) await client.step(item('gift')).run(call);
+      for (const client of [bank, stock]) await client.step(item('gift')).run(call);
     };
     const decide = (): void => {
       if (this.#isRefused) throw new from.BranchRefused('no');
@@ -349,20 +340,21 @@ class Episode {
           decide: { try: decide, confirm: () => undefined, cancel: () => undefined },
         },
       });
-    // Release 4 counts a lost message as an attempt.
-    const patient = isUpgrade ? { retry: { attempts: 20 } } : {};
     if (kind === 'declared')
       return from
         .saga('order')
-        .step('charge', { ...bank.step(() => item('fee')), ...patient })
-        .step('lines', { ...stock.each(lines), ...patient })
-        .step('both', { run: both, compensate: both, ...patient })
+        .step(
+          'charge',
+          bank.step(() => item('fee')),
+        )
+        .step('lines', stock.each(lines))
+        .step('both', { run: both, compensate: both })
         .step('decide', { run: decide, pivot: true })
         .step('ship', { run: ship });
     return from.defineSaga('order', async (s) => {
-      await s.step('charge', { ...bank.step(item('fee')), ...patient });
-      await s.step('lines', { ...stock.each(lines()), ...patient });
-      await s.step('both', { run: both, compensate: both, ...patient });
+      await s.step('charge', bank.step(item('fee')));
+      await s.step('lines', stock.each(lines()));
+      await s.step('both', { run: both, compensate: both });
       await s.step('decide', { run: decide, pivot: true });
       await s.step('ship', { run: ship });
     });

@@ -7,7 +7,7 @@ import Database from 'better-sqlite3';
 import { z } from 'zod';
 import { MemoryStore } from '../../src/stores/memory/memory-store.js';
 import type { Line } from './call-ledger.js';
-import type { Releases } from './earlier-releases.js';
+import type { Kit } from './earlier-releases.js';
 
 export const SECRET = 'the secret of the generator';
 export type ContractName = 'bank' | 'stock';
@@ -116,26 +116,19 @@ export const IMAGES = {
 /** The replica that gets a request. */
 export interface Replica {
   readonly contract: ContractName;
-  readonly release: 4 | 5 | 'today';
+  /** The code that it runs. */
+  readonly from: Kit;
   readonly fault: 'secret' | 'schema' | undefined;
 }
 
 /** The handler of a replica. Both participants keep their tables in the database of `disk`. */
-export function handlerOf(
-  disk: Disk,
-  replica: Replica,
-  releases?: Releases,
-): kit.ParticipantRoutes['handler'] {
-  const { contract, release, fault } = replica;
-  const from = release === 'today' ? kit : (releases?.[release] ?? kit);
+export function handlerOf(disk: Disk, { contract, from, fault }: Replica): kit.ParticipantRoutes['handler'] {
   const write = async (tx: SqlTransaction<'sqlite'>, { branch, op, input }: kit.BranchRequest<Item>) => {
     const values = [contract, branch, op, input.item, input.cents, input.at];
     await tx.query('insert into ledger values (?, ?, ?, ?, ?, ?)', values);
     return `${contract} ${input.item}`;
   };
   const operations = { run: write, compensate: write, try: write, confirm: write, cancel: write };
-  if (release === 4)
-    return from.routeHandler(from.participant(disk.db, operations)) as kit.ParticipantRoutes['handler'];
   return from.serveParticipant(disk.db, contractOf(contract, from, fault === 'schema' ? NARROW : ITEM), {
     ...operations,
     secret: fault === 'secret' ? `${SECRET}, but newer` : SECRET,

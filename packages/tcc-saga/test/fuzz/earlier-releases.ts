@@ -8,14 +8,8 @@ import type * as current from '@quorate/tcc-saga';
 import { build } from 'esbuild';
 
 export type Kit = typeof current;
-/** Release 4 has no contracts. */
-export type Releases = Readonly<Record<4 | 5, Kit>>;
 
 const root = join(import.meta.dirname, '../../../..');
-
-export async function earlierReleases(): Promise<Releases> {
-  return { 4: await kitOf('7fedafb1'), 5: await kitOf('cfa8f814') };
-}
 
 /** With the exports of the packages `others`. Those that they need in turn are `needed`. */
 export async function kitOf(commit: string, others: string[] = [], needed: string[] = []): Promise<Kit> {
@@ -37,7 +31,6 @@ export async function kitOf(commit: string, others: string[] = [], needed: strin
       bundle: true,
       platform: 'node',
       format: 'esm',
-      target: 'node20',
       conditions: ['@quorate/source'],
       nodePaths: [join(root, 'node_modules')],
       tsconfigRaw: {},

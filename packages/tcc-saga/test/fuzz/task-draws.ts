@@ -14,14 +14,11 @@ export interface Setup extends Rules {
 export class Draws {
   readonly #random: () => number;
   readonly #name: string;
-  /** Beside an earlier worker, the manual rules out the options that it ignores. */
-  readonly #isMixed: boolean;
   #tickets = 0;
 
-  constructor(seed: number, name: string, isMixed: boolean) {
+  constructor(seed: number, name: string) {
     this.#random = seededRandom(seed);
     this.#name = name;
-    this.#isMixed = isMixed;
   }
 
   oneOf<const T>(choices: readonly T[]): T {
@@ -45,18 +42,16 @@ export class Draws {
       ...this.maybe([{ deadlineMs: WAIT_MS }, { deadlineMs: DAY_MS + WAIT_MS }]),
       ...this.maybe([{ version: 2 }]),
       ...this.maybe([{ timeoutMs: WAIT_MS }]),
-      ...(!this.#isMixed && {
-        ...this.maybe([{ abortGraceMs: WAIT_MS }]),
-        ...this.maybe([{ concurrency: 1 }, { concurrency: 2 }, { concurrency: 'key' }]),
-        ...this.maybe([{ rateLimit: RATE }, { rateLimit: 'key' }]),
-      }),
+      ...this.maybe([{ abortGraceMs: WAIT_MS }]),
+      ...this.maybe([{ concurrency: 1 }, { concurrency: 2 }, { concurrency: 'key' }]),
+      ...this.maybe([{ rateLimit: RATE }, { rateLimit: 'key' }]),
     };
   }
 
   /** A batch gets no `dedupeKey`, with which the manual promises no order. */
   wish(id: string, nowMs: number, isInBatch = false): Wish {
     const ticket = ++this.#tickets;
-    const replacing = this.#isMixed ? { id, onceForMs: 0 } : { id, replace: true };
+    const replacing = { id, replace: true };
     return {
       input: { ticket, key: this.oneOf(['x', 'y', 'z']) },
       ...this.oneOf([
@@ -77,7 +72,7 @@ export class Draws {
       ...this.maybe([{ priority: 'high' }, { priority: 'normal' }, { priority: 'low' }]),
       ...this.maybe([{ labels: { user: '1' } }, { labels: { user: '2', shop: '1' } }]),
       ...this.maybe([{ headers: { tenant: String(ticket) } }]),
-      ...(!this.#isMixed && this.maybe([{ maxAttempts: 1 }, { maxAttempts: 2 }, { maxAttempts: Infinity }])),
+      ...this.maybe([{ maxAttempts: 1 }, { maxAttempts: 2 }, { maxAttempts: Infinity }]),
     };
   }
 

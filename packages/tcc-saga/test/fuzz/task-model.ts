@@ -62,8 +62,6 @@ export interface Entry {
   /** A worker may have put it back for a while, because its key was full. */
   isAside?: boolean;
   isCancelled?: boolean;
-  /** The ends of which it will get one, without another attempt. */
-  ends?: readonly Status[];
   next?: { readonly wish: Wish; readonly dueMs: number } | undefined;
 }
 
@@ -128,7 +126,7 @@ export class TaskModel {
     const task = this.find(id);
     if (task === undefined || task.endedMs !== undefined) return 'SAGA_NOT_FOUND';
     [task.isCancelled, task.next] = [true, undefined];
-    if (isIdle(task) && task.ends === undefined) this.#end(task, 'cancelled');
+    if (isIdle(task)) this.#end(task, 'cancelled');
     return undefined;
   }
 
@@ -162,7 +160,7 @@ export class TaskModel {
   }
 
   /** The tasks that a worker with a free slot must not leave waiting. */
-  owed(isEarlier = false): Entry[] {
+  owed(): Entry[] {
     const { concurrency, rateLimit, limit } = this.#rules;
     const due = this.tasks.filter((task) => task.status === 'waiting' && task.dueMs <= this.nowMs);
     for (const task of due)
@@ -171,11 +169,7 @@ export class TaskModel {
         (rateLimit === 'key' && isFull('key', this.#startedToday, task))
       )
         [task.isAside, task.isInLine] = [true, false];
-    // 1.1.0 counts a stuck task in every total.
-    const placed = this.tasks.filter(
-      (task) =>
-        this.#hasPlace(task) || (isEarlier && task.status === 'stuck') || (task.isAside && isIdle(task)),
-    );
+    const placed = this.tasks.filter((task) => this.#hasPlace(task) || (task.isAside && isIdle(task)));
     return due.filter(
       (task) => !task.isAside && !this.#obstacle(task) && (task.attempts > 0 || !isFull(limit, placed, task)),
     );
@@ -196,7 +190,7 @@ export class TaskModel {
     return task;
   }
 
-  finish(id: string, outcome: Outcome, backoffMs: number, isEarlier: boolean): void {
+  finish(id: string, outcome: Outcome, backoffMs: number): void {
     const task = this.find(id);
     ok(task);
     if (outcome !== 'shutdown') task.error = outcome === 'return' ? undefined : outcome;
@@ -204,12 +198,8 @@ export class TaskModel {
     const isLast = task.failures >= (task.wish.maxAttempts ?? this.#rules.maxAttempts ?? 5);
     if (outcome === 'return' || outcome === 'give up' || isLast) {
       const end = outcome === 'return' ? 'completed' : 'failed';
-      if (!task.isCancelled || !isEarlier) {
-        this.#end(task, task.isCancelled && end === 'failed' ? 'cancelled' : end);
-        return;
-      }
-      // If 1.1.0 learns of a cancellation only now, it may leave the end to another claim, and the failure may win.
-      task.ends = end === 'failed' ? [end, 'cancelled'] : [end];
+      this.#end(task, task.isCancelled && end === 'failed' ? 'cancelled' : end);
+      return;
     }
     task.status = outcome === 'unstorable' ? 'stuck' : 'waiting';
     const waitMs = outcome === 'throw' ? backoffMs : WAIT_MS;
@@ -217,18 +207,16 @@ export class TaskModel {
   }
 
   /** Takes over what a worker does without an attempt, at a moment of its choice, if the rules allow it. */
-  notice(
-    seen: { id: string; status: Status; input: Input; attempts: number; error: string | undefined },
-    isEarlier: boolean,
-  ): void {
+  notice(seen: {
+    id: string;
+    status: Status;
+    input: Input;
+    attempts: number;
+    error: string | undefined;
+  }): void {
     const task = this.find(seen.id);
-    // 1.1.0 forgets earlier attempts when it stores an outcome.
-    if (task && isEarlier && (task.ends ?? !['waiting', 'running'].includes(seen.status)))
-      task.attempts = Math.min(task.attempts, Math.max(seen.attempts, Number(seen.status === 'stuck')));
     if (task === undefined || !isIdle(task)) return;
-    if (task.ends !== undefined) {
-      if (task.ends.includes(seen.status)) this.#end(task, seen.status);
-    } else if (seen.error === LATE && this.#isLate(task.createdMs)) {
+    if (seen.error === LATE && this.#isLate(task.createdMs)) {
       task.error = LATE;
       this.#end(task, 'failed');
     } else if (seen.status === 'cancelled' || seen.input.ticket !== task.wish.input.ticket) {

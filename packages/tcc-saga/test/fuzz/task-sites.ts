@@ -4,13 +4,14 @@ import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { memoryStore, tccSagaSchema } from '@quorate/tcc-saga';
 import Database from 'better-sqlite3';
+import { LAST_RELEASE } from '../../../../scripts/releases.js';
 import { type OpenStore, stores } from '../integration/open-stores.js';
 import { type Kit, kitOf } from './earlier-releases.js';
 
 export interface TaskSite extends OpenStore {
   /** The clock of the store. No day passes on a server. */
   readonly runtime?: VirtualRuntime;
-  /** The code of 1.1.0, and its way to the same data. Two releases share no store in memory. */
+  /** The code of the last release, and its way to the same data. Two releases share no store in memory. */
   readonly earlier?: { readonly kit: Kit; readonly db: OpenStore['db'] };
 }
 
@@ -21,7 +22,7 @@ let bundle: Promise<Kit> | undefined;
 export async function openSite(store: (typeof STORES)[number]): Promise<TaskSite> {
   const runtime = createVirtualRuntime();
   if (store === 'memory') return { db: memoryStore({ runtime }), runtime, close: () => Promise.resolve() };
-  const kit = await (bundle ??= kitOf('f59c0806', ['mongodb'], ['outbox', 'distributed-lock']));
+  const kit = await (bundle ??= kitOf(LAST_RELEASE, ['mongodb'], ['outbox', 'distributed-lock']));
   if (store === 'mongodb') {
     const { href } = new URL('../../../mongodb/test/fuzz/task-site.ts', import.meta.url);
     return ((await import(href)) as { mongoSite: (kit: Kit) => Promise<TaskSite> }).mongoSite(kit);

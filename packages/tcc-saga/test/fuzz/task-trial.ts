@@ -18,7 +18,7 @@ import type { TaskSite } from './task-sites.js';
 import { type Attempt, coordinatorOptions, declarationOf, openWorker, type Queue } from './task-worker.js';
 
 export interface Conditions {
-  /** Whether half of the workers have the code of 1.1.0. */
+  /** Whether half of the workers have the code of the last release. */
   readonly isMixed?: boolean;
   readonly turns?: number;
   /** Leaves out shutdowns during an attempt. They wait only a moment for the store, which a loaded server may miss. */
@@ -92,7 +92,7 @@ class Trial {
     const name = `${isMixed ? 'mixed' : 'seed'}${String(seed)}`;
     this.#conditions = conditions;
     this.#turns = turns;
-    this.#draws = new Draws(seed, name, isMixed);
+    this.#draws = new Draws(seed, name);
     this.#queue = { site, name, setup: this.#draws.setup(), hooks: [] };
     this.#model = new TaskModel(this.#queue.setup, (site.runtime ?? systemRuntime).now());
     this.#web = createCoordinator(coordinatorOptions(site));
@@ -258,30 +258,30 @@ class Trial {
   /** Lets a new worker make all the attempts that it finds. */
   async #drain(isEarlier: boolean): Promise<void> {
     const [model, { site }] = [this.#model, this.#queue];
-    this.#note(isEarlier ? 'drain of 1.1.0' : 'drain', []);
+    this.#note(isEarlier ? 'drain of the last release' : 'drain', []);
     const worker = openWorker(
       this.#queue,
       isEarlier ? site.earlier : undefined,
-      isEarlier || this.#draws.oneOf([false, true]),
+      this.#draws.oneOf([false, true]),
     );
     // A server may round a due time up, so there a drain can end a moment too early.
     let spareDrains = site.runtime === undefined ? 10 : 0;
     try {
       for (let previous: string | undefined; ;) {
         const attempt = await worker.next();
-        const listed = await this.#settled(attempt, isEarlier);
+        const listed = await this.#settled(attempt);
         if (attempt === undefined) {
           await this.#compare(listed);
-          const [owed] = model.owed(isEarlier);
+          const [owed] = model.owed();
           if (owed === undefined) return;
           ok(spareDrains-- > 0, `the worker has left ${owed.id} waiting`);
           continue;
         }
         const outcome = await this.#during(attempt, previous, listed);
-        model.finish(attempt.id, outcome, worker.backoffMs, isEarlier);
+        model.finish(attempt.id, outcome, this.#queue.setup.backoffMs);
         await attempt.end(outcome);
         if (outcome === 'shutdown') {
-          await this.#compare(await this.#settled(undefined, isEarlier));
+          await this.#compare(await this.#settled(undefined));
           return;
         }
         previous = attempt.id;
@@ -310,13 +310,13 @@ class Trial {
   }
 
   /** The list, once the worker has stored all that it did before this attempt. */
-  async #settled(attempt: Attempt | undefined, isEarlier: boolean): Promise<ListedTask<Input>[]> {
+  async #settled(attempt: Attempt | undefined): Promise<ListedTask<Input>[]> {
     const held = [...this.#running, attempt?.id];
     for (let pauseMs = 1; ; pauseMs *= 2) {
       const listed = await this.#tasks.list();
       const busy = listed.find(({ id, status }) => status === 'running' && !held.includes(id));
       if (busy === undefined) {
-        for (const task of listed) this.#model.notice(task, isEarlier);
+        for (const task of listed) this.#model.notice(task);
         return listed;
       }
       ok(pauseMs < MAX_PAUSE_MS, `${busy.id} stays running without an attempt`);

@@ -20,7 +20,6 @@ export interface Queue {
 }
 
 export interface Worker {
-  readonly backoffMs: number;
   /** Drains up to the next attempt. Resolves with undefined if the drain ends without one. */
   readonly next: () => Promise<Attempt | undefined>;
   readonly close: () => Promise<void>;
@@ -49,8 +48,6 @@ export function declarationOf({ name, setup }: Queue, kit = today): today.TaskDe
 
 export function openWorker(queue: Queue, earlier: TaskSite['earlier'], usesRetry: boolean): Worker {
   const { kit = today, db = queue.site.db } = earlier ?? {};
-  // 1.1.0 keeps its lease through a short backoff, which the model does not describe.
-  const backoffMs = earlier ? WAIT_MS : queue.setup.backoffMs;
   let arrival = deferred<Attempt>();
   let drain: Promise<undefined> | undefined;
   let tenant: string | undefined;
@@ -73,7 +70,7 @@ export function openWorker(queue: Queue, earlier: TaskSite['earlier'], usesRetry
 
   const coordinator = kit.createCoordinator({
     ...coordinatorOptions({ ...queue.site, db }),
-    definitions: [kit.defineTask(declarationOf(queue, kit), run, optionsOf(queue, backoffMs, usesRetry))],
+    definitions: [kit.defineTask(declarationOf(queue, kit), run, optionsOf(queue, usesRetry))],
     restoreContext(headers, work) {
       tenant = headers.tenant;
       return work();
@@ -88,15 +85,11 @@ export function openWorker(queue: Queue, earlier: TaskSite['earlier'], usesRetry
     [arrival, tenant] = [deferred<Attempt>(), undefined];
     return attempt;
   }
-  return { backoffMs, next, close };
+  return { next, close };
 }
 
-function optionsOf(
-  { setup, hooks }: Queue,
-  backoffMs: number,
-  usesRetry: boolean,
-): today.TaskOptions<Input, unknown> {
-  const { maxAttempts, timeoutMs, abortGraceMs, concurrency, rateLimit } = setup;
+function optionsOf({ setup, hooks }: Queue, usesRetry: boolean): today.TaskOptions<Input, unknown> {
+  const { backoffMs, maxAttempts, timeoutMs, abortGraceMs, concurrency, rateLimit } = setup;
   const backoff = { minMs: backoffMs, maxMs: backoffMs, jitter: 'none' } as const;
   const byKey = { limit: 1, key: ({ input }: { input: Input }) => input.key };
   const hook =

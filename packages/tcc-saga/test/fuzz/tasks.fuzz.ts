@@ -2,8 +2,8 @@
 //
 // Each seed is played in these ways, unless `--only` names one:
 //
-// - `model`: one call at a time, against a model of a queue. On a database it is played again beside workers of 1.1.0, whose code
-//   comes from git. Days pass only in memory and on SQLite.
+// - `model`: one call at a time, against a model of a queue. On a database it is played again beside workers of the last release,
+//   whose code comes from git. Days pass only in memory and on SQLite.
 // - `races`: several workers and callers at once, in virtual time. `--release COMMIT` races the code of that commit. MongoDB's clock
 //   cannot be set, so `npm run chaos` has its races.
 // - `keys`: large and small tenants under limits with keys, beside a second queue, with retries, kills and deployments. It takes the

@@ -19,7 +19,7 @@ it.each([
   ['postgres', 5],
   ['mysql', 12],
   ['mongodb', 23],
-] as const)('follows the model on %s, also beside workers of 1.1.0', async (store, seed) => {
+] as const)('follows the model on %s, also beside workers of the last release', async (store, seed) => {
   const site = await openSite(store);
   onTestFinished(async () => {
     await site.close();

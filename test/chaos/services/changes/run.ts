@@ -15,8 +15,8 @@ export interface ChangesOptions {
   readonly broker: BrokerName;
   readonly server: BrokerServers;
   readonly seed: number;
-  /** The `quorate` of release 1.0.0. */
-  readonly firstRelease: typeof quorate;
+  /** The `quorate` of the last release. */
+  readonly lastRelease: typeof quorate;
   readonly log: (line: string) => void;
 }
 
@@ -52,7 +52,7 @@ class Team {
       'drop a topic': () => this.#deploy({ hasCart: false, hasAudit: this.#coin() }),
       'drop a subscriber': () => this.#deploy({ hasCart: this.#coin(), hasAudit: false }),
       'add both': () => this.#deploy(FULL),
-      'roll back to 1.0.0': () => this.#rollBack(),
+      'roll back to the last release': () => this.#rollBack(),
       replay: () => this.#replay(),
       'replay again': () => this.#replay(),
       'restore stock': () => this.#restore(),
@@ -149,11 +149,9 @@ class Team {
     this.#count('deployments');
   }
 
-  /** Release 1.0.0 has no named subscribers, and does not read what was set aside, so that is worked off first. */
+  /** Goes back to the last release with whatever waits, and upgrades again. */
   async #rollBack(): Promise<void> {
-    await this.#deploy({ hasCart: true, hasAudit: false });
-    await this.#settle(/\/audit$/);
-    await this.#deploy({ hasCart: true, hasAudit: false, toolkit: this.options.firstRelease });
+    await this.#deploy({ hasCart: true, hasAudit: this.#coin(), toolkit: this.options.lastRelease });
     if (this.#coin()) await this.#replay();
     await this.#deploy({ hasCart: true, hasAudit: this.#coin() });
   }

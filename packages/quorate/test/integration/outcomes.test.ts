@@ -1,10 +1,10 @@
 // @tier slow
-// Programs whose outcome differs between 1.0.0 and 1.1.0, each with the line of docs/upgrading.md that gives the earlier one.
+// Small programs with replies, time limits, retries, races and scarce connections, and how each of them ends.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { memoryBroker } from '@quorate/brokers';
-import { deferred, sleep } from '@quorate/runtime';
+import { errorCode, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   createCoordinator,
@@ -170,7 +170,7 @@ it('nine inboxes that each await a saga finish on a pool of eleven', async () =>
     s.transaction('write', { run: async (tx) => (await tx.query('select 1')).rowCount }),
   );
   await using q = await quorate({ db, sagas: [book] });
-  const [ids, allOpen] = [Array.from({ length: 9 }, (_, n) => String(n)), deferred()];
+  const [ids, allOpen] = [Array.from({ length: 9 }, (_, n) => String(n)), Promise.withResolvers()];
   let open = 0;
   const receive = (id: string) =>
     q.inbox('shop').transaction(q.db, id, async () => {
@@ -182,4 +182,32 @@ it('nine inboxes that each await a saga finish on a pool of eleven', async () =>
   expect((await Promise.all(ids.map(receive))).map(({ result }) => result)).toEqual(
     ids.map(() => 'completed'),
   );
+});
+
+it('two transactions that move one task with replace do not deadlock', async () => {
+  const remind = defineTask('remind', () => undefined);
+  const db = new pg.Pool({ connectionString: (await freshDatabase('postgres')).url });
+  onTestFinished(() => db.end());
+  await using q = await quorate({ db, tasks: [remind], start: false });
+  const [reminders, task] = [q.task(remind), { id: 'reminder', input: null, delayMs: 3_600_000 }];
+  await reminders.begin(task);
+  /** Each transaction takes its second step when both have taken the first. */
+  async function together(first, second) {
+    const arrivals = [Promise.withResolvers(), Promise.withResolvers()];
+    const outcomes = arrivals.map(({ resolve }) => {
+      const work = async (tx) => {
+        resolve(await first(tx));
+        await Promise.all(arrivals.map(({ promise }) => promise));
+        await second(tx);
+      };
+      return q.db.transaction(work, { retry: 0 }).then(() => 'committed', errorCode);
+    });
+    return (await Promise.all(outcomes)).sort();
+  }
+  const begin = (tx) => reminders.begin({ ...task, tx });
+  const move = (tx) => reminders.remove(task.id, { tx }).then(() => begin(tx));
+  expect(await together(begin, move)).toEqual(['40P01', 'committed']);
+
+  const replace = (tx) => reminders.begin({ ...task, replace: true, tx });
+  expect(await together((tx) => tx.query('select 1'), replace)).toEqual(['committed', 'committed']);
 });

@@ -1,10 +1,11 @@
 // @tier slow
 import * as today from '@quorate/tcc-saga';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { earlierReleases, type Kit } from '../fuzz/earlier-releases.js';
+import { LAST_RELEASE } from '../../../../scripts/releases.js';
+import { type Kit, kitOf } from '../fuzz/earlier-releases.js';
 import { sagaDatabase } from './support.js';
 
-const [database, { 5: before }] = await Promise.all([sagaDatabase(), earlierReleases()]);
+const [database, before] = await Promise.all([sagaDatabase(), kitOf(LAST_RELEASE)]);
 afterAll(() => database.drop());
 
 const COUNT = 60;
@@ -25,7 +26,7 @@ function open(kit: Kit, name: string) {
 
 it.each([
   ['today', [today]],
-  ['1.0.0', [before]],
+  ['the last release', [before]],
   ['both', [before, today]],
 ])('callers of both releases get their replies from a backlog, with workers of %s', async (id, workers) => {
   const callers = [open(before, id), open(today, id)] as const;
