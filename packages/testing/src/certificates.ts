@@ -1,5 +1,7 @@
 // eslint-disable-next-line no-restricted-imports -- keys of certificates, which no runtime provides
 import { webcrypto } from 'node:crypto';
+// @peculiar/x509 does not load without it.
+import 'reflect-metadata';
 import {
   BasicConstraintsExtension,
   ExtendedKeyUsage,
