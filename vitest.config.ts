@@ -52,12 +52,7 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'unit',
-          setupFiles: [
-            'test/before-each-file.ts',
-            'test/between-files.ts',
-            'test/property-seed.ts',
-            ...quiet,
-          ],
+          setupFiles: ['test/before-each-file.ts', 'test/property-seed.ts', ...quiet],
           include: filesOf('unit'),
           pool: 'threads',
           isolate: false,
@@ -69,7 +64,7 @@ export default defineConfig({
         test: {
           name: 'simulation',
           include: filesOf('simulation'),
-          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts', ...quiet],
+          setupFiles: ['test/before-each-file.ts', ...quiet],
           env: SIMULATION_ENV,
           pool: 'threads',
           isolate: false,

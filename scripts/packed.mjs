@@ -51,14 +51,14 @@ export function shellWord(path) {
   return process.platform === 'win32' ? `"${path}"` : `'${path.replaceAll("'", String.raw`'\''`)}'`;
 }
 
-/** The oldest or newest version of a package in all ranges that runs on a version of Node, as `name@version`. */
-export async function versionOf(name, ranges, age, nodeVersion) {
+/** The oldest or newest version of a package in all ranges that runs on this Node, as `name@version`. */
+export async function versionOf(name, ranges, age) {
   const { stdout } = await run('npm', ['view', `${name}@${ranges[0]}`, 'version', 'engines.node', '--json']);
   const usable = [JSON.parse(stdout)]
     .flat()
     .map((one) => (typeof one === 'string' ? { version: one } : one))
     .filter(({ version }) => ranges.every((range) => semver.satisfies(version, range)))
-    .filter((one) => semver.satisfies(nodeVersion, one['engines.node'] ?? '*'))
+    .filter((one) => semver.satisfies(process.version, one['engines.node'] ?? '*'))
     .map(({ version }) => version)
     .sort(semver.compare);
   return `${name}@${age === 'oldest' ? usable[0] : usable.at(-1)}`;

@@ -1,14 +1,14 @@
 // Tests the Kafka broker with all three clients: `npm run test:kafka -- [part of a file's name] [options of vitest]`.
 // The kit, the fault cases, the silence matrix and event-sync run on Apache Kafka. The tests that need the mock cluster run there.
 //
-// Two clients are not in this workspace: `@platformatic/kafka` needs Node 22, and Confluent's downloads or compiles a native module.
+// Two clients are not in this workspace: `@platformatic/kafka`, and Confluent's, which downloads or compiles a native module.
 // `KAFKA_CLIENTS` names a folder that has them already, and `KAFKA_VARIANT` is a pattern of the clients and protocols to run.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { condaPrograms } from '@quorate/testing';
-import { inProject, newProject, nodeOf } from './installs/project.mjs';
+import { inProject, newProject } from './installs/project.mjs';
 import { root } from './packed.mjs';
 
 const CLIENTS = {
@@ -35,14 +35,6 @@ const folder = given ?? newProject({ allowScripts: { '@confluentinc/kafka-javasc
 const outcomes = new Map();
 
 const variantsOf = (client) => [`${client}-classic`, `${client}-consumer`].filter((one) => pattern.test(one));
-const isTooOld =
-  Object.keys(CLIENTS).flatMap(variantsOf).length > 0 && Number.parseInt(process.versions.node) < 22;
-const node = isTooOld ? (await nodeOf(24)).node : process.execPath;
-/** A native module fits only the version of Node that installs it. */
-const onThatNode = isTooOld && {
-  PATH: `${dirname(node)}${delimiter}${process.env.PATH}`,
-  npm_config_nodedir: dirname(dirname(node)),
-};
 
 /** The further clients. KafkaJS runs on the mock cluster in CI already. */
 const clients = [];
@@ -67,10 +59,7 @@ process.exitCode = [...outcomes.values()].every(Boolean) ? 0 : 1;
 /** A client that cannot be installed fails the run, but does not keep the others from their tests. */
 async function installs(spec) {
   const install = (env) =>
-    inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec], {
-      ...onThatNode,
-      ...env,
-    });
+    inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec], env);
   try {
     await install().catch(async (error) => {
       const programs = spec === CLIENTS.confluent ? await condaPrograms('librdkafka') : undefined;
@@ -100,7 +89,7 @@ function linkingTo(prefix) {
 async function test(what, files, env) {
   if (files.length === 0) return;
   const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--maxWorkers=1', ...files, ...options];
-  const child = spawn(node, vitest, {
+  const child = spawn(process.execPath, vitest, {
     cwd: root,
     stdio: 'inherit',
     env: {

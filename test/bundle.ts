@@ -33,7 +33,7 @@ export async function bundleAll(programs: readonly { program: string; path: stri
     format: first.endsWith('.cjs') ? 'cjs' : 'esm',
     // Shared chunks are linked once. esbuild has them only for ESM.
     splitting: programs.length > 1 && !first.endsWith('.cjs'),
-    target: 'node20',
+    target: 'node26',
     conditions: ['@quorate/source'],
     keepNames: true,
     plugins: [othersStayOut],

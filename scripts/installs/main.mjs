@@ -10,6 +10,7 @@ const SUBJECTS = {
   names: () => import('./names.mjs'),
   peers: () => import('./peers.mjs'),
   versions: () => import('./versions.mjs'),
+  consumers: () => import('./consumers.mjs'),
   orms: () => import('./orms.mjs'),
   'migration-tools': () => import('./migration-tools.mjs'),
   'manual-commands': () => import('./manual-commands.mjs'),

@@ -1,4 +1,4 @@
-// Builds and runs examples/stacks/nextjs-prisma from the tarball. It installs Next.js and Prisma.
+// Builds and runs examples/stacks/nextjs-prisma from the tarball, with Turbopack and with webpack. It installs Next.js and Prisma.
 /* global fetch, TextDecoderStream */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -8,19 +8,18 @@ import { join } from 'node:path';
 import { freePorts, freshDatabase } from '@quorate/testing';
 import pg from 'pg';
 import { quorate } from 'quorate';
+import { row } from './matrix.mjs';
 import { eventually, inProject, installExample, userEnv } from './project.mjs';
 
-const project = await installExample('nextjs-prisma');
-const database = await freshDatabase('postgres');
-const pool = new pg.Pool({ connectionString: database.url });
 const token = 'sixteen-characters';
 const env = {
-  DATABASE_URL: database.url,
   INSPECTOR_TOKEN: token,
   // Prisma would download its engine for migrations, which generating a client does not use.
   PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
   NEXT_IGNORE_INCORRECT_LOCKFILE: '1',
 };
+/** The project and the database of the row that runs. */
+let project, pool;
 const count = async (from) => Number((await pool.query(`select count(*) from ${from}`)).rows[0].count);
 
 /** Runs `work` with the address of a server, and ends the server with all its processes. */
@@ -28,7 +27,7 @@ async function withServer(command, work) {
   const [port] = await freePorts(1);
   const args = [
     'node_modules/next/dist/bin/next',
-    command,
+    ...command,
     '--port',
     String(port),
     '--hostname',
@@ -72,7 +71,7 @@ async function order(url) {
   });
 }
 
-async function checkBuild(q) {
+async function checkBuild(q, bundler) {
   for (let id = -20; id < 0; id++)
     await q.db.transaction((tx) =>
       q.outbox.publish(tx, { topic: 'order.placed', payload: { id, item: 'vase' } }),
@@ -89,7 +88,7 @@ async function checkBuild(q) {
       return <p>{'waiting ' + (await q.outbox.status(q.db)).pending}</p>;
     }`,
   );
-  await inProject(project, ['npm', 'run', 'build'], env);
+  await inProject(project, ['npm', 'run', 'build', '--', bundler], env);
   rmSync(folder, { recursive: true });
   assert.deepEqual([(await q.outbox.status(q.db)).pending, await count('"Mail"')], [20, 0]);
   console.log('ok    next build handles none of 20 events');
@@ -125,15 +124,21 @@ async function checkEdits(q, url) {
   console.log('ok    after each of three edits under next dev, one relay runs, with the new code');
 }
 
-try {
-  await pool.query(readFileSync(join(project, 'prisma/migrations/0_init/migration.sql'), 'utf8'));
-  await inProject(project, ['npm', 'run', 'generate'], env);
-  const q = await quorate({ db: pool, schema: 'quorate', start: false });
-  await checkBuild(q);
-  await withServer('start', (url) => checkStart(q, url));
-  await withServer('dev', (url) => checkEdits(q, url));
-  await q.close();
-} finally {
-  await pool.end();
-  await database.drop();
-}
+for (const bundler of ['--turbopack', '--webpack'])
+  await row(`Next.js with ${bundler}`, async () => {
+    project = await installExample('nextjs-prisma');
+    const database = await freshDatabase('postgres');
+    pool = new pg.Pool({ connectionString: database.url });
+    env.DATABASE_URL = database.url;
+    try {
+      await pool.query(readFileSync(join(project, 'prisma/migrations/0_init/migration.sql'), 'utf8'));
+      await inProject(project, ['npm', 'run', 'generate'], env);
+      await using q = await quorate({ db: pool, schema: 'quorate', start: false });
+      await checkBuild(q, bundler);
+      await withServer(['start'], (url) => checkStart(q, url));
+      await withServer(['dev', bundler], (url) => checkEdits(q, url));
+    } finally {
+      await pool.end();
+      await database.drop();
+    }
+  });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { manifestOf, versionOf } from '../packed.mjs';
 import { environmentOf } from '../snippets.mjs';
 import { row } from './matrix.mjs';
-import { inProject, install, newProject, nodeOf, singleTarballs } from './project.mjs';
+import { inProject, install, newProject, singleTarballs } from './project.mjs';
 
 const { peerDependencies } = manifestOf('sql');
 /** Clients and their ranges. Those whose types the adapter does not import are no peers, and have theirs here. */
@@ -22,7 +22,7 @@ const CLIENTS = {
 for (const [name, range] of Object.entries(CLIENTS))
   for (const age of ['oldest', 'newest'])
     await row(`the ${age} ${name}`, async () => {
-      const client = await versionOf(name, [range], age, process.version);
+      const client = await versionOf(name, [range], age);
       console.log(`      with ${client}`);
       // MikroORM loads what it finds of itself, and all of it must have one version.
       const core = name.startsWith('@mikro-orm/') ? [client.replace('postgresql', 'core')] : [];
@@ -39,8 +39,7 @@ for (const [name, range] of Object.entries(CLIENTS))
 
 for (const age of ['oldest', 'newest'])
   await row(`the ${age} Prisma 8`, async () => {
-    const { node, version } = await nodeOf(24);
-    const client = await versionOf('@prisma/orm-postgres', ['^8.0.1'], age, version);
+    const client = await versionOf('@prisma/orm-postgres', ['^8.0.1'], age);
     console.log(`      with ${client}`);
     // All of Prisma's packages must have one version.
     const parts = ['framework', 'family-sql', 'target-postgres', 'toolchain'].map((name) =>
@@ -55,5 +54,5 @@ for (const age of ['oldest', 'newest'])
       'pg@8',
     );
     copyFileSync(join(import.meta.dirname, 'programs/prisma-8.mjs'), join(project, 'program.mjs'));
-    await inProject(project, [node, 'program.mjs'], await environmentOf('DATABASE_URL'));
+    await inProject(project, [process.execPath, 'program.mjs'], await environmentOf('DATABASE_URL'));
   });

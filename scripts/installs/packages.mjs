@@ -2,7 +2,7 @@
 // an empty project installs them, loads every root entry with nothing else installed, then adds the peers, type-checks
 // the snippets of the READMEs and runs each package's first one from ESM and from CommonJS.
 // This subject is also the gate `npm run check:packages`.
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core';
@@ -58,13 +58,14 @@ for (const [at, one] of packages.entries()) {
       createPackageFromTarballData(new Uint8Array(readFileSync(one.tarball))),
     );
     if (types === false) throw new Error('it has no types');
-    if (problems.length > 0) throw new Error(problems.map((problem) => JSON.stringify(problem)).join('\n'));
+    // The packages are ES modules, and Node can `require` those.
+    const faults = problems.filter(({ kind }) => kind !== 'CJSResolvesToESM');
+    if (faults.length > 0) throw new Error(faults.map((problem) => JSON.stringify(problem)).join('\n'));
   });
 }
 
 const project = newProject({ version: '1.0.0' });
-// Engines only warn, as they do for users: NestJS 12 has a dependency that asks for Node 22, and runs on Node 20.
-const flags = ['--no-audit', '--no-fund', '--save-exact', '--engine-strict=false', '--ignore-scripts'];
+const flags = ['--no-audit', '--no-fund', '--save-exact', '--engine-strict', '--ignore-scripts'];
 const install = (...what) => run('npm', ['install', ...flags, ...what], { cwd: project });
 const node = (args) => run(process.execPath, args, { cwd: project, timeout: 120_000 });
 
@@ -107,20 +108,6 @@ await check('the types of the root entries need no driver, even without skipLibC
     packages.map(({ name }) => name).filter((name) => !TYPED_BY_A_PEER.includes(name)),
   ),
 );
-for (const [ending, load] of [
-  ['js', 'await import'],
-  ['cjs', 'require'],
-]) {
-  await check(`a stack trace from .${ending} names the line in the source`, async () => {
-    const program = `(${load}('@quorate/runtime')).integerOption('count', 'none')`;
-    const type = `--input-type=${ending === 'js' ? 'module' : 'commonjs'}`;
-    const { stderr } = await node(['--enable-source-maps', type, '--eval', program]).catch((error) => error);
-    const [, file, line] = /integerOption \(.*@quorate\/(runtime\/src\/.*\.ts):(\d+):/.exec(stderr) ?? [];
-    const text =
-      file === undefined ? '' : readFileSync(join(root, 'packages', file), 'utf8').split('\n')[line - 1];
-    if (!text.includes('new InvalidOptionError')) throw new Error(stderr);
-  });
-}
 
 const peers = new Map();
 const ours = new Set(packages.map(({ name }) => name));
@@ -145,9 +132,6 @@ peers.set('@types/node', require('@types/node/package.json').version);
 await check(`the peers install: ${[...peers.keys()].join(', ')}`, () =>
   install(...[...peers].map(([name, version]) => `${name}@${version}`)),
 );
-// The workspace has compiled this version of SQLite already, which takes minutes.
-const sqlite = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
-cpSync(join(root, sqlite), join(project, sqlite));
 
 const typed = [];
 for (const { name, readme } of packages) {

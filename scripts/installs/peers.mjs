@@ -1,16 +1,24 @@
 // Installs the tarballs beside the oldest supported and the newest published version of every peer.
 // It fails when a peer has a new major version that our ranges leave out, because npm then refuses to install us.
 //
-// The suite runs one major version of some peers. A small program runs the oldest and the newest of these, on Node 22.
+// The suite runs one major version of some peers. A small program runs the oldest and the newest of these.
 import { copyFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { service } from '@quorate/testing';
 import semver from 'semver';
 import { manifestOf, published, run, versionOf } from '../packed.mjs';
 import { row } from './matrix.mjs';
-import { inProject, install, newProject, nodeOf, singleTarballs, tarball } from './project.mjs';
+import {
+  inProject,
+  install,
+  newProject,
+  runSnippet,
+  singleTarballs,
+  snippetsIn,
+  tarball,
+} from './project.mjs';
 
-const RUN = ['better-sqlite3', 'ioredis', 'pg', 'undici'];
+const RUN = ['better-sqlite3', 'ioredis', 'mongodb', 'pg', 'undici'];
 /** It needs a newer `@openfeature/core` than the oldest SDK does, so the two cannot share a project. */
 const APART = '@openfeature/flagd-core';
 
@@ -20,15 +28,13 @@ for (const [name, range] of published().flatMap((one) =>
 ))
   if (!name.startsWith('@quorate/')) ranges.set(name, new Set(ranges.get(name)).add(range));
 
-const { node, version: nodeVersion } = await nodeOf(22);
-
 for (const age of ['oldest', 'newest']) await row(`the ${age} peers`, () => tryPeers(age));
 
 async function versionAt(age, name) {
   const wanted = [...ranges.get(name)];
   const version =
     age === 'oldest'
-      ? (await versionOf(name, wanted, age, nodeVersion)).slice(name.length + 1)
+      ? (await versionOf(name, wanted, age)).slice(name.length + 1)
       : (await run('npm', ['view', name, 'version'])).stdout.trim();
   const narrow = wanted.find(
     (range) =>
@@ -59,15 +65,21 @@ async function tryPeers(age) {
     console.log(`ok    npm installs ${what} beside them`);
   }
 
-  const project = newProject();
+  const project = newProject({ allowScripts: { 'better-sqlite3': true } });
   await install(project, bundle, ...RUN.map((name) => peers.get(name)));
   copyFileSync(join(import.meta.dirname, 'programs/peers.mjs'), join(project, 'program.mjs'));
-  // Before version 13 the driver of SQLite has to be compiled, and the suite runs that version.
-  const withSqlite = age === 'newest' ? ['--sqlite'] : [];
+  // Before version 13, the driver of SQLite has to be compiled.
+  if (age === 'oldest')
+    await inProject(project, ['npm', 'rebuild', 'better-sqlite3'], {
+      npm_config_build_from_source: 'true',
+      npm_config_nodedir: dirname(dirname(process.execPath)),
+    });
   process.stdout.write(
-    await inProject(project, [node, 'program.mjs', ...withSqlite], {
+    await inProject(project, [process.execPath, 'program.mjs'], {
       DATABASE_URL: await service('postgres'),
       REDIS_URL: await service('redis'),
     }),
   );
+  await runSnippet(project, snippetsIn('packages/mongodb')[0].replaceAll("'@quorate/", "'quorate/"));
+  console.log('ok    mongodb runs a saga');
 }

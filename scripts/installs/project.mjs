@@ -16,6 +16,8 @@ export const userEnv = {
   ),
   NEXT_TELEMETRY_DISABLED: '1',
   CHECKPOINT_DISABLE: '1',
+  DO_NOT_TRACK: '1',
+  SCARF_ANALYTICS: 'false',
 };
 
 const folders = [];
@@ -74,21 +76,6 @@ export async function singleTarballs(...names) {
   return names.length === 0 ? all : names.map((name) => all.find((path) => path.endsWith(fileOf(name))));
 }
 
-const nodes = new Map();
-
-/** The program and the full version of a major version of Node: the one that runs this process, or one from npm. */
-export async function nodeOf(major) {
-  if (Number.parseInt(process.versions.node) === major)
-    return { node: process.execPath, version: process.version };
-  if (!nodes.has(major)) {
-    const [project, name] = [newProject(), `node-${process.platform}-${process.arch}`];
-    await install(project, `${name}@${major}`);
-    const node = join(project, 'node_modules', name, 'bin/node');
-    nodes.set(major, { node, version: (await run(node, ['--version'])).stdout.trim() });
-  }
-  return nodes.get(major);
-}
-
 /** The code of the snippets in a page of the workspace. */
 export function snippetsIn(folder, page = 'README.md') {
   return snippetsOf(readFileSync(join(root, folder, page), 'utf8')).map(({ code }) => code);
@@ -107,14 +94,14 @@ export async function runSnippet(project, code) {
   }
 }
 
-/** Compiles imports of these entries from ESM and from CommonJS, without `skipLibCheck` and with only the types of Node. */
+/** Compiles imports of these entries from ESM and from CommonJS, without `skipLibCheck` and with only the types of ES2022 and Node. */
 export async function compileEntries(project, entries) {
   const files = ['entries.mts', 'entries.cts'];
   const program = entries.map((entry, at) => `export * as entry${at} from '${entry}';\n`).join('');
   for (const file of files) writeFileSync(join(project, file), program);
   await inProject(project, [
     ...[process.execPath, join(root, 'node_modules/typescript7/bin/tsc'), '--checkers', '1'],
-    ...['--strict', '--noEmit', '--module', 'nodenext', '--types', 'node'],
+    ...['--strict', '--noEmit', '--target', 'es2022', '--module', 'nodenext', '--types', 'node'],
     ...['--typeRoots', join(root, 'node_modules/@types'), ...files],
   ]);
 }

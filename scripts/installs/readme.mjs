@@ -19,8 +19,7 @@ import {
 
 const INSTALL = {
   npm: ['npm', 'install', '--no-audit', '--no-fund', '--prefer-offline'],
-  // The last major version that runs on Node 20.
-  pnpm: ['npx', '--yes', 'pnpm@10', 'add'],
+  pnpm: ['npx', '--yes', 'pnpm@latest', 'add'],
 };
 const { devDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const clients = ['pg', 'ioredis'].map((name) => `${name}@${devDependencies[name]}`);

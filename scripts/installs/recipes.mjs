@@ -1,11 +1,11 @@
 // Adds the code of a recipe to an installed application, builds it, runs the page's test, and then the trial.
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { isolated } from '@quorate/testing';
 import { root } from '../packed.mjs';
 import { filesOf } from '../tutorial-files.mjs';
-import { inProject, nodeOf } from './project.mjs';
+import { inProject } from './project.mjs';
 import { runTrial, TOKEN } from './recipe-trial.mjs';
 
 const NEXT = 'node node_modules/next/dist/bin/next';
@@ -64,11 +64,9 @@ const OFFLINE = {
 export async function followRecipe(name, project) {
   const recipe = RECIPES[name];
   addPage(name, project);
-  const { node } = await nodeOf(24);
   const server = await isolated('postgres');
   const env = {
     ...OFFLINE,
-    PATH: dirname(node) + delimiter + process.env.PATH,
     NO_COLOR: '1',
     HOST: '127.0.0.1',
     DATABASE_URL: server.url,

@@ -1,72 +1,64 @@
 // Installs the packed tarballs as services of different ages would, and compiles and runs one program in each: with the
-// oldest and the newest peers that a version of Node supports, TypeScript 5.4, 5.9 and 7, ESM and CommonJS.
-import { copyFileSync, readFileSync, realpathSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+// oldest and the newest peers, TypeScript 5.4 to 7, ESM and CommonJS.
+import assert from 'node:assert/strict';
+import { copyFileSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { manifestOf, run, versionOf } from '../packed.mjs';
 import { environmentOf } from '../snippets.mjs';
 import { row } from './matrix.mjs';
-import { newProject, nodeOf, singleTarballs, userEnv } from './project.mjs';
+import { inProject, install, newProject, singleTarballs, userEnv } from './project.mjs';
 
+/** `type` is the field of the service's manifest, and `module` the option of its compiler. */
 const COMBINATIONS = [
-  { node: 20, modules: 'CommonJS', typescript: '5.4', peers: 'oldest' },
-  { node: 20, modules: 'ESM', typescript: '5.9', peers: 'newest' },
-  { node: 20, modules: 'CommonJS', typescript: '7', peers: 'newest' },
-  { node: 22, modules: 'ESM', typescript: '5.4', peers: 'newest' },
-  { node: 22, modules: 'CommonJS', typescript: '5.9', peers: 'oldest' },
-  { node: 22, modules: 'ESM', typescript: '7', peers: 'oldest' },
-  { node: 24, modules: 'CommonJS', typescript: '5.9', peers: 'newest' },
-  { node: 24, modules: 'ESM', typescript: '5.4', peers: 'oldest' },
-  { node: 26, modules: 'ESM', typescript: '7', peers: 'newest' },
-  { node: 26, modules: 'CommonJS', typescript: '5.9', peers: 'oldest' },
+  { type: 'commonjs', typescript: '5.4', module: 'commonjs', peers: 'oldest' },
+  { type: 'commonjs', typescript: '5.9', module: 'commonjs', peers: 'newest' },
+  { type: 'commonjs', typescript: '5.9', module: 'nodenext', peers: 'oldest' },
+  { type: 'commonjs', typescript: '7', module: 'nodenext', peers: 'newest' },
+  { type: 'module', typescript: '5.4', module: 'nodenext', peers: 'newest' },
+  { type: 'module', typescript: '6', module: 'nodenext', peers: 'newest' },
+  { type: 'module', typescript: '7', module: 'nodenext', peers: 'oldest' },
 ];
 /** The packages that the program uses, directly and indirectly. */
 const PACKAGES = ['distributed-lock', 'outbox', 'runtime', 'sql', 'tcc-saga'];
 const PEERS = ['ioredis', 'kysely', 'mysql2', 'pg'];
 const PROGRAM = join(import.meta.dirname, 'programs/first-day.ts');
 
-const npm = join(dirname(realpathSync((await run('which', ['npm'])).stdout.trim())), 'npm-cli.js');
-
 for (const one of COMBINATIONS)
-  await row(`node${one.node}-${one.modules.toLowerCase()}-${one.peers}-typescript${one.typescript}`, () =>
-    tryCombination(one),
-  );
+  await row(`${one.type}-typescript${one.typescript}-${one.module}-${one.peers}`, () => tryCombination(one));
 
-/** The oldest or newest version of a peer that all packages allow and that runs on a version of Node. */
-function peerOf(name, age, nodeVersion) {
+/** The oldest or newest version of a peer that all packages allow. */
+function peerOf(name, age) {
   const ranges = PACKAGES.flatMap((one) => manifestOf(one).peerDependencies?.[name] ?? []);
-  return versionOf(name, ranges, age, nodeVersion);
+  return versionOf(name, ranges, age);
 }
 
-async function tryCombination({ node: major, modules, typescript, peers }) {
-  const { node, version } = await nodeOf(major);
-  const installed = await Promise.all(PEERS.map((name) => peerOf(name, peers, version)));
+async function tryCombination({ type, typescript, module, peers }) {
+  const installed = await Promise.all(PEERS.map((name) => peerOf(name, peers)));
   console.log(`      with ${installed.join(', ')}`);
 
-  const project = newProject({ type: modules === 'ESM' ? 'module' : 'commonjs' });
+  const project = newProject({ type });
   copyFileSync(PROGRAM, join(project, 'program.ts'));
-  const tarballs = await singleTarballs(...PACKAGES);
-  const env = await environmentOf(readFileSync(PROGRAM, 'utf8'));
-  const tools = [`typescript@${typescript}`, `@types/node@${major}`, '@types/pg@8'];
-  const inProject = { cwd: project, env: { ...userEnv, ...env }, timeout: 300_000 };
-  const flags = ['--no-audit', '--no-fund', '--ignore-scripts', '--engine-strict'];
-  await run(node, [npm, 'install', ...flags, ...tarballs, ...installed, ...tools], inProject);
+  // The types of Node have a tag for each version of TypeScript.
+  const nodeTypes = typescript.startsWith('5') ? `ts${typescript}` : '26';
+  const tools = [`typescript@${typescript}`, `@types/node@${nodeTypes}`, '@types/pg@8'];
+  await install(project, '--engine-strict', ...(await singleTarballs(...PACKAGES)), ...installed, ...tools);
 
-  // The settings that most services have: `nodenext`, or what `tsc --init` wrote for CommonJS before TypeScript 7.
-  const commonJs = modules === 'CommonJS' && typescript !== '7';
-  const resolution = commonJs
-    ? ['--module', 'commonjs', '--moduleResolution', 'node']
-    : ['--module', 'nodenext'];
-  const compile = [
-    '--strict',
-    '--esModuleInterop',
-    '--skipLibCheck',
-    '--target',
-    'es2022',
-    '--types',
-    'node',
-  ];
-  await run(node, ['node_modules/typescript/bin/tsc', ...compile, ...resolution, 'program.ts'], inProject);
-  const { stdout, stderr } = await run(node, ['program.js'], inProject);
-  if (stderr !== '' || stdout.trim().split('\n').length !== 5)
-    throw new Error(`it printed\n${stdout}${stderr}`);
+  await inProject(project, [
+    ...[
+      process.execPath,
+      'node_modules/typescript/bin/tsc',
+      '--strict',
+      '--esModuleInterop',
+      '--skipLibCheck',
+    ],
+    ...['--target', 'es2022', '--types', 'node', '--module', module, 'program.ts'],
+  ]);
+  const env = { ...userEnv, ...(await environmentOf(readFileSync(PROGRAM, 'utf8'))) };
+  const { stdout, stderr } = await run(process.execPath, ['program.js'], {
+    cwd: project,
+    env,
+    timeout: 300_000,
+  });
+  assert.equal(stderr, '');
+  assert.equal(stdout.trim().split('\n').length, 5, stdout);
 }

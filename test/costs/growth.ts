@@ -73,11 +73,7 @@ export async function openStage(dialect: Dialect) {
 
 async function connect(dialect: Dialect) {
   if (dialect === 'sqlite') {
-    // The benchmark runs on a newer Node than the one that better-sqlite3 was built for.
-    const { DatabaseSync = Database } = (
-      Number.parseInt(process.versions.node) >= 24 ? process.getBuiltinModule('node:sqlite') : {}
-    ) as { DatabaseSync?: typeof Database };
-    const counted = countedSqlite((file) => new DatabaseSync(file));
+    const counted = countedSqlite((file) => new Database(file));
     const db: SqlDatabase<Dialect> = sqliteDatabase(counted.client);
     return { db, readsOf: counted.readsOf, close: async () => counted[Symbol.asyncDispose]() };
   }

@@ -22,6 +22,7 @@ const packages = join(import.meta.dirname, '../../packages');
 const INSTALLS = {
   'installs/stacks': 'npm run test:installs -- nextjs bundled-function manual-commands migration-tools',
   'installs/registry': 'npm run test:installs -- registry names',
+  'installs/consumers': 'npm run test:installs -- consumers',
   'installs/peers': 'npm run test:installs -- peers',
 };
 

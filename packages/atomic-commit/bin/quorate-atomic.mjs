@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-import { createRequire } from 'node:module';
 import { main } from '@quorate/atomic-commit/cli';
+import manifest from '../package.json' with { type: 'json' };
 
-if (process.argv[2] === '--version') console.log(createRequire(import.meta.url)('../package.json').version);
+if (process.argv[2] === '--version') console.log(manifest.version);
 else process.exitCode = await main(process.argv.slice(2));

@@ -1,13 +1,13 @@
 #!/usr/bin/env node
-import { createRequire } from 'node:module';
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import manifest from '../package.json' with { type: 'json' };
 
 const SOURCES = '--conditions=@quorate/source';
 const isBuilt = existsSync(new URL('../dist/cli.js', import.meta.url));
 
-if (process.argv[2] === '--version') console.log(createRequire(import.meta.url)('../package.json').version);
+if (process.argv[2] === '--version') console.log(manifest.version);
 else if (isBuilt || process.execArgv.includes(SOURCES)) {
   const { main } = await import('@quorate/flight-recorder/cli');
   process.exitCode = await main(process.argv.slice(2));

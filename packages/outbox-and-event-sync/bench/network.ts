@@ -135,10 +135,7 @@ async function backlogs(peers: Record<string, Contender>): Promise<void> {
 const { pings } = await interleaved(3, { pings: inSequence(() => pool.query('select 1')) });
 reportNote(`Through the delay, \`select 1\` takes ${(1_000 / median(pings)).toFixed(2)} ms.`);
 await transactions();
-if (Number.parseInt(process.versions.node) < 24) {
-  console.error('The job queues are left out, because they need Node 24.');
-  await backlogs({});
-} else {
+{
   await using peers = await openPeers();
   await backlogs(peers.all);
 }

@@ -21,13 +21,6 @@ const chosen = process.argv.slice(2).map((name) => choiceOption('part', name, na
 // The brokers have a section of their own, `bench:brokers`.
 const wanted = new Set(chosen.length > 0 ? chosen : names.filter((name) => name !== 'brokers'));
 
-if (Number.parseInt(process.versions.node) < 24 && wanted.delete('peers')) {
-  console.error(
-    `The part "peers" (job queues and latency) is left out: it needs Node 24, and this is ${process.version}.`,
-  );
-  if (chosen.length > 0) process.exitCode = 1;
-}
-
 for (const name of wanted) {
   await pool.query(`truncate raw, outbox_message; update outbox_settings set notify_until = '-infinity'`);
   await PARTS[name]();

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
-import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { main } from 'quorate/cli';
+import manifest from '../package.json' with { type: 'json' };
 
-const { version } = createRequire(import.meta.url)('../package.json');
+const { version } = manifest;
 process.exitCode = await main(process.argv.slice(2), { program: fileURLToPath(import.meta.url), version });

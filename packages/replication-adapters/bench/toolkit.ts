@@ -50,7 +50,7 @@ export async function toolkitAt(commit?: string): Promise<Toolkit> {
       bundle: true,
       platform: 'node',
       format: 'esm',
-      target: 'node20',
+      target: 'node26',
       // As in the build of the packages.
       supported: { 'regexp-unicode-property-escapes': true },
       conditions: ['@quorate/source'],

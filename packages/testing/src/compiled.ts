@@ -39,7 +39,9 @@ async function compile(program: string): Promise<string> {
     bundle: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
+    // As in the published build.
+    supported: { using: false },
     conditions: ['@quorate/source'],
     sourcemap: 'inline',
     sourcesContent: false,

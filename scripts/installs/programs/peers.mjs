@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import Database from 'better-sqlite3';
 import Redis from 'ioredis';
 import { defineSaga, quorate } from 'quorate';
 import { main } from 'quorate/cli';
@@ -11,27 +12,24 @@ import { redisStore } from 'quorate/replication-adapters/redis';
 import { randomId, systemRuntime } from 'quorate/runtime';
 import { Agent, fetch } from 'undici';
 
-if (process.argv.includes('--sqlite')) {
-  const { default: Database } = await import('better-sqlite3');
-  const handled = [];
-  const order = defineSaga('order', (s, id) =>
-    s.step('announce', {
-      run: () => q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'ordered', payload: id })),
-    }),
-  );
-  const q = await quorate({
-    db: new Database(':memory:'),
-    lockBackend: memoryBackend(),
-    start: false,
-    sagas: [order],
-    events: { ordered: ({ payload }) => handled.push(payload) },
-  });
-  await q.coordinator.begin(order, { input: 7 });
-  await q.drain();
-  await q.close();
-  assert.deepEqual(handled, [7]);
-  console.log('ok    better-sqlite3 runs a saga and its event');
-}
+const handled = [];
+const order = defineSaga('order', (s, id) =>
+  s.step('announce', {
+    run: () => q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'ordered', payload: id })),
+  }),
+);
+const q = await quorate({
+  db: new Database(':memory:'),
+  lockBackend: memoryBackend(),
+  start: false,
+  sagas: [order],
+  events: { ordered: ({ payload }) => handled.push(payload) },
+});
+await q.coordinator.begin(order, { input: 7 });
+await q.drain();
+await q.close();
+assert.deepEqual(handled, [7]);
+console.log('ok    better-sqlite3 runs a saga and its event');
 
 const redis = new Redis(process.env.REDIS_URL, { socketTimeout: 5_000 });
 const store = redisStore(redis, { name: randomId(systemRuntime) });
