@@ -112,11 +112,8 @@ export interface CoreStatus {
    * committed, and only grows.
    */
   readonly leader: NodeId | undefined;
-  /**
-   * Of a leader: the node that leadership is being handed to. Undefined again once the leader has given that up. A core
-   * that leaves the member out is only asked to hand over to a named node, and not when its node closes.
-   */
-  readonly transferee?: NodeId | undefined;
+  /** Of a leader: the node that leadership is being handed to. Undefined again once the leader has given that up. */
+  readonly transferee: NodeId | undefined;
   /**
    * Set if this node lacks entries that it has acknowledged, up to this index: its disk was lost or is an old copy.
    * Absent if the core brings such a node up to date by itself, or cannot tell.

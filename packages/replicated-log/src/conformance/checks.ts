@@ -268,6 +268,7 @@ export const checks: readonly Check[] = [
       assert.equal(cluster.core(leader).status().transferee, undefined, 'a node that is down is not taken');
       cluster.connected = () => true;
       cluster.transfer(leader, other);
+      assert.equal(cluster.core(leader).status().transferee, other, 'the status shows a hand-over');
       cluster.transfer(leader, leader);
       assert.equal(cluster.core(leader).status().transferee, undefined, 'it can be called off');
     },

@@ -22,7 +22,7 @@ export class HandOver<M, S extends CoreStatus> {
     const { core } = this.host;
     core.transferLeadership(to);
     this.host.wake();
-    return !reportsHandOvers(core) || core.status().transferee === to;
+    return core.status().transferee === to;
   }
 
   /** Resolves when `to` leads. */
@@ -60,7 +60,6 @@ export class HandOver<M, S extends CoreStatus> {
    */
   async toAnybody(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { core, runtime } = this.host;
-    if (!reportsHandOvers(core)) return;
     core.transferLeadership();
     if (core.status().transferee === undefined) return;
     this.host.wake();
@@ -79,18 +78,10 @@ export class HandOver<M, S extends CoreStatus> {
         const next = await abortable(statuses.next(), signal);
         if (next.done === true) throw refusal('closed');
         const { leader, transferee } = next.value;
-        const isOver = reportsHandOvers(this.host.core)
-          ? transferee === undefined
-          : leader !== this.host.core.id;
-        if (leader !== undefined && isOver) return leader;
+        if (leader !== undefined && transferee === undefined) return leader;
       }
     } finally {
       void statuses.return?.();
     }
   }
-}
-
-/** Whether the core has `transferee` in its status. One without it hands over only to a node that is named. */
-function reportsHandOvers(core: { status(): object }): boolean {
-  return 'transferee' in core.status();
 }
