@@ -1,10 +1,9 @@
 import { strict as assert } from 'node:assert';
 import { type Entry, type ReplicaStore, StaleWriterError } from '@quorate/replication-adapters';
-import { systemRuntime } from '@quorate/runtime';
+import { optionNames } from '@quorate/runtime';
 import { rangeAfter, rangeOf } from './core/key-range.js';
 import { KeyIndex } from './log/key-index.js';
 import type { KeyRange } from './store.js';
-import { UnknownOptions } from './support/unknown-options.js';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface StoreConformanceRunner {
@@ -64,8 +63,7 @@ const NOTHING_DONE = { to: 0, reap: 0 };
 
 /** Checks that a store keeps the contract of `ReplicaStore`. */
 export function storeConformance(options: StoreConformanceOptions): void {
-  const known = { name: true, runner: true, setup: true, reopen: true, history: true } as const;
-  new UnknownOptions(systemRuntime).report('storeConformance', options, known);
+  optionNames('options', options, { name: true, runner: true, setup: true, reopen: true, history: true });
   const { name, runner } = options;
   const setup = (): Promise<ReplicaStore> => options.setup();
   const it = (title: string, run: () => Promise<void>): void => {

@@ -166,8 +166,8 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
    */
   readonly keepEntries?: number;
   /**
-   * Adds the group's origin to each token and version, as in `7.1042@mZ3x0b_Qk1Aa`, so that another group refuses them.
-   * Turn it off while a node runs a release without this option. Later ones read both forms, whatever its value.
+   * Adds the group's origin to each token and version, as in `7.1042@mZ3x0b_Qk1Aa`, so that another group refuses them. A node reads tokens with and
+   * without an origin, whatever this option says.
    * @defaultValue true
    */
   readonly originInTokens?: boolean;
@@ -351,16 +351,12 @@ export interface ConsensusOptions<T> extends ErrorReportOptions {
   readonly codec?: Codec<T>;
   /**
    * Gives the log a random name with the next write, and adds it to each token and version, so that another log refuses
-   * them, also one that was restored from a backup. Turn it off while a node runs a release without this option.
-   * Later ones read both forms, whatever its value.
+   * them, also one that was restored from a backup. A node reads tokens with and
+   * without an origin, whatever this option says.
    * @defaultValue true
    */
   readonly originInTokens?: boolean;
-  /**
-   * Allows `transact`. Turn it on once every member of the log runs a release that has this option: one that does not
-   * would stop at the first transaction.
-   * @defaultValue false
-   */
+  /** Has no effect: `transact` is always allowed. */
   readonly transactions?: boolean;
   /**
    * The transport of the log. With it, `quorate replica members` can show and change the members through this node.

@@ -21,7 +21,6 @@ import { QuorateError } from '@quorate/runtime';
  * - `STORE_TOO_NEW`: a later version of this package wrote the store
  * - `RESTORE_UNFINISHED`: restoring a backup into the store was interrupted; call `restore` again
  * - `CHANGE_REFUSED`: this change of members is not safe now, and nothing has changed; the message says what to do
- * - `MEMBER_TOO_OLD`: a member runs a release that cannot do this; update every member first
  * - `NOT_A_MEMBER`: this node was removed from its group, or is not added yet; ask a member
  * - `CLOSED`: this replica is closed
  */
@@ -44,7 +43,6 @@ export type ReplicationErrorCode =
   | 'STORE_TOO_NEW'
   | 'RESTORE_UNFINISHED'
   | 'CHANGE_REFUSED'
-  | 'MEMBER_TOO_OLD'
   | 'NOT_A_MEMBER'
   | 'CLOSED';
 

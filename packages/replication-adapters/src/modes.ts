@@ -11,7 +11,7 @@ export interface ModeGuarantees {
 }
 
 const FOLLOWS = 'eventual reads lag behind; a read with a token includes its write';
-const MAJORITY_GOES_ON = 'the side with the majority goes on; the other answers eventual reads';
+const MAJORITY_CONTINUES = 'the side with the majority continues; the other answers eventual reads';
 const CATCHES_UP = 'as soon as a replica reaches the primary';
 
 /**
@@ -21,21 +21,21 @@ const CATCHES_UP = 'as soon as a replica reaches the primary';
 export const modes = Object.freeze({
   'primary, async': {
     survives:
-      'a crash of the primary that keeps its disk, unless a fail-over comes first: then it is handed back',
+      'a crash of the primary that keeps its disk, unless a failover comes first: then it is handed back',
     anomalies: FOLLOWS,
-    partition: `${MAJORITY_GOES_ON}. A primary that is cut off accepts writes until it notices, and hands them back`,
+    partition: `${MAJORITY_CONTINUES}. A primary that is cut off accepts writes until it notices, and hands them back`,
     converges: CATCHES_UP,
   },
   'primary, semi-sync': {
     survives: 'the same as sync or, if it was reported as `degraded`, as async',
     anomalies: FOLLOWS,
-    partition: `${MAJORITY_GOES_ON}. A primary that is cut off accepts writes as degraded until it notices`,
+    partition: `${MAJORITY_CONTINUES}. A primary that is cut off accepts writes as degraded until it notices`,
     converges: CATCHES_UP,
   },
   'primary, sync': {
-    survives: 'the loss of any `copies` nodes with their disks, and every fail-over',
+    survives: 'the loss of any `copies` nodes with their disks, and every failover',
     anomalies: `none with \`newest\`, which is linearizable; ${FOLLOWS}`,
-    partition: MAJORITY_GOES_ON,
+    partition: MAJORITY_CONTINUES,
     converges: CATCHES_UP,
   },
   quorum: {
@@ -48,20 +48,20 @@ export const modes = Object.freeze({
   'multi-primary': {
     survives: 'a crash of the node that accepted it; the loss of its disk once another node has it',
     anomalies: 'concurrent writes: they are merged, or the last one wins',
-    partition: 'every node goes on',
+    partition: 'every node continues',
     converges: 'with the write; nodes that were away, within about `antiEntropyMs` after they are back',
   },
   causal: {
     survives: 'a crash of the node that accepted it; the loss of its disk once another node has it',
     anomalies:
       'no change before its causes, on any node and for any keys; of concurrent writes of a key the last one wins; reads lag behind, and a read with a token includes its write',
-    partition: 'every node goes on',
+    partition: 'every node continues',
     converges: 'as soon as a node reaches the others',
   },
   consensus: {
     survives: 'all faults that a majority of the disks survives',
     anomalies: `none with \`newest\`, which is linearizable; ${FOLLOWS}`,
-    partition: MAJORITY_GOES_ON,
+    partition: MAJORITY_CONTINUES,
     converges: 'as soon as a node reaches the leader',
   },
 } satisfies Record<string, ModeGuarantees>);

@@ -111,16 +111,16 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
       onError: true,
       logger: true,
     });
-    const { runtime = systemRuntime, transport } = options;
+    const { runtime = systemRuntime, transport, transactions } = options;
+    if (transactions !== undefined) booleanOption('transactions', transactions);
     const name = identifierOption('name', options.name ?? 'default');
     const settings = {
       codec: options.codec ?? new JsonCodec<T>(name, options.mode),
       originInTokens: originInTokensOption(options),
-      transactions: booleanOption('transactions', options.transactions ?? false),
       runtime,
       channels: transport && namespace(transport, channelPrefix(name)),
     };
-    return new ConsensusReplica(options.log, settings, new CallSettings(runtime, options));
+    return new ConsensusReplica(options.log, settings, new CallSettings(options.timeoutMs));
   }
   checkNames(options);
   const name = identifierOption('name', options.name ?? 'default');
@@ -134,7 +134,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     codec,
     maxValueBytes: integerOption('maxValueBytes', options.maxValueBytes ?? most, { min: 1, max: most }),
     report: failureReporter(options, name, transport),
-    calls: new CallSettings(transport.runtime, options),
+    calls: new CallSettings(options.timeoutMs),
     transport,
     store: options.store,
     storeTimeoutMs: numberOption('storeTimeoutMs', options.storeTimeoutMs ?? STORE_TIMEOUT_MS, { min: 1 }),

@@ -1,19 +1,17 @@
-import { TransportError } from '@quorate/transport';
 import { expect, it } from 'vitest';
 import { virtualGroup, withMethods } from './virtual-group.js';
 
 const KEYS = Array.from({ length: 20 }, (_, n) => `key ${String(n)}`);
 
 /** A quorum group that counts the requests of `a` for keys, and the reads of the store of `b`. */
-async function counted({ knowsBatches = true, maxPayload = 1024 * 1024 } = {}) {
+async function counted({ maxPayload = 1024 * 1024 } = {}) {
   const group = await virtualGroup({ mode: 'quorum', antiEntropyMs: 600_000 }, undefined, { maxPayload });
   const counts = { requests: 0, reads: 0 };
   await group.start('a', undefined, (transport) =>
     withMethods(transport, {
       request(to, channel, ...rest) {
         if (/\/(?:part|merge)/.test(channel)) counts.requests++;
-        if (knowsBatches || !channel.endsWith('-batch')) return transport.request(to, channel, ...rest);
-        return Promise.reject(new TransportError('NO_HANDLER', 'no batches', { definite: true }));
+        return transport.request(to, channel, ...rest);
       },
     }),
   );
@@ -37,11 +35,8 @@ it('shares requests among concurrent quorum writes, and reads each key once on a
   expect(counts).toEqual({ requests: 8, reads: 2 * KEYS.length });
 });
 
-it.each([
-  ['whose members take no batches', { knowsBatches: false }],
-  ['whose answers do not fit into one message', { maxPayload: 4_096 }],
-])('writes and reads in a group %s', async (_, options) => {
-  const { writeAll, readAll } = await counted(options);
+it('writes and reads in a group whose answers do not fit into one message', async () => {
+  const { writeAll, readAll } = await counted({ maxPayload: 4_096 });
   const value = 'x'.repeat(500);
   await writeAll('old');
   await writeAll(value);

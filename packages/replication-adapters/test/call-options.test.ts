@@ -1,37 +1,39 @@
-import { type MultiPrimaryReplicated, type PrimaryReplicated } from '@quorate/replication-adapters';
+import {
+  type MultiPrimaryReplicated,
+  type PrimaryReplicated,
+  type QuorumReplicated,
+} from '@quorate/replication-adapters';
 import { pruneBackups } from '@quorate/replication-adapters/backup';
-import { errorCode } from '@quorate/runtime';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { dataGroup, type Mode, MODES, storageInMemory } from './data-group.js';
 
 /** Options as a caller without types passes them. */
 const untyped = (options: unknown): never => options as never;
 
-async function reportingGroup(mode: Mode) {
-  const reports: Error[] = [];
-  const onError = (error: Error): void => void reports.push(error);
-  const group = await dataGroup(mode, { members: ['a'], options: { onError } });
-  const calls = (): string[] => reports.map(({ message }) => String(/(\S+) ignored/.exec(message)?.[1]));
-  return { ...group, node: group.at('a'), reports, calls };
+const refusalOf = (name: string) => ({ code: 'INVALID_OPTION', option: `options.${name}` });
+
+async function oneNode(mode: Mode) {
+  const group = await dataGroup(mode, { members: ['a'] });
+  return { ...group, node: group.at('a') };
 }
 
 describe.each(MODES)('in the mode %s', (mode) => {
-  it('an unknown option is reported once with the nearest name, and the call goes on', async () => {
-    const { node, settled, reports, calls } = await reportingGroup(mode);
-    await settled(node.write('a', 1, untyped({ ttlMs: 1_000, timeoutMs: 500, unset: undefined })));
-    expect(reports).toEqual([]);
-    for (const value of [1, 2]) await settled(node.write('a', value, untyped({ ttl: 1_000 })));
-    expect(reports.map(({ cause }) => errorCode(cause))).toEqual(['UNKNOWN_OPTION']);
-    expect(reports[0]?.message).toContain('no option "ttl"; did you mean ttlMs?');
-    expect((await settled(node.read('a', untyped({ password: 'secret' })))).value).toBe(2);
-    await settled(node.delete('a', untyped(1_000)));
-    await settled(node.close(untyped({ timeoutMs: 1 })));
-    expect(calls()).toEqual(['write', 'read', 'delete', 'close']);
-    expect(reports.join()).not.toContain('secret');
+  it('an unknown option is refused with the nearest name, and the call has no effect', async () => {
+    const { node, settled } = await oneNode(mode);
+    const { version } = await settled(node.write('a', 1, untyped({ timeoutMs: 500, unset: undefined })));
+    await expect(node.write('a', 2, untyped({ ttl: 1_000 }))).rejects.toThrow('did you mean ttlMs?');
+    await expect(node.write('a', 2, untyped({ version }))).rejects.toMatchObject(refusalOf('version'));
+    await expect(node.delete('a', untyped({ version }))).rejects.toMatchObject(refusalOf('version'));
+    await expect(node.delete('a', untyped(1_000))).rejects.toThrow('options must be an object of options');
+    await expect(node.close(untyped({ timeoutMs: 1 }))).rejects.toMatchObject(refusalOf('timeoutMs'));
+    const error = await node.read('a', untyped({ password: 'secret' })).catch((thrown: unknown) => thrown);
+    expect(error).toMatchObject(refusalOf('password'));
+    expect(String(error)).not.toContain('secret');
+    expect((await settled(node.read('a'))).value).toBe(1);
   });
 
   it('a value that JSON cannot hold is refused by name', async () => {
-    const { node, settled } = await reportingGroup(mode);
+    const { node, settled } = await oneNode(mode);
     await expect(settled(node.write('a', undefined))).rejects.toMatchObject({
       code: 'INVALID_OPTION',
       option: 'value',
@@ -42,7 +44,7 @@ describe.each(MODES)('in the mode %s', (mode) => {
 it.each(['primary', 'consensus'] as const)(
   'a number is no version, and changes nothing: %s',
   async (mode) => {
-    const { node, settled } = await reportingGroup(mode);
+    const { node, settled } = await oneNode(mode);
     const options = untyped({ ifVersion: 3 });
     const refusal = { code: 'INVALID_OPTION', option: 'ifVersion' };
     await expect(settled(node.write('a', 1, options))).rejects.toMatchObject(refusal);
@@ -51,34 +53,39 @@ it.each(['primary', 'consensus'] as const)(
   },
 );
 
-it('counters, sets, maps and stepDown report one too', async () => {
-  const { node, settled, calls } = await reportingGroup('multi-primary');
-  const merging = node as MultiPrimaryReplicated<unknown>;
+it('counters, sets, maps, stepDown and pruneBackups refuse one too', async () => {
+  const merging = (await oneNode('multi-primary')).node as MultiPrimaryReplicated<unknown>;
+  const primary = (await oneNode('primary')).node as PrimaryReplicated<unknown>;
   const [counter, set, map] = [merging.counter('c'), merging.set('s'), merging.map('m')];
   const options = untyped({ ttlMs: 1 });
-  await settled(Promise.all([counter.add(1, options), set.add([1], options), map.set('f', 1, options)]));
-  await settled(Promise.all([counter.value(options), set.values(options), map.entries(options)]));
-  await settled(Promise.all([set.delete([1], options), map.delete('f', options)]));
-  expect(new Set(calls()).size).toBe(8);
-
-  const primary = await reportingGroup('primary');
-  await primary.settled((primary.node as PrimaryReplicated<unknown>).stepDown(options));
-  expect(primary.calls()).toEqual(['stepDown']);
+  const calls = [
+    () => counter.add(1, options),
+    () => counter.value(options),
+    () => set.add([1], options),
+    () => set.values(options),
+    () => set.delete([1], options),
+    () => map.set('f', 1, options),
+    () => map.entries(options),
+    () => map.delete('f', options),
+    () => primary.stepDown(options),
+    () => pruneBackups(storageInMemory(), untyped({ keep: 1, ttlMs: 1 })),
+  ];
+  for (const call of calls) await expect(call()).rejects.toMatchObject(refusalOf('ttlMs'));
 });
 
-it('data that is passed as options causes a bounded number of reports', async () => {
-  const { node, settled, reports } = await reportingGroup('causal');
-  await settled(node.read('a', untyped(Array.from({ length: 1_000 }, () => 1))));
-  expect(reports).toHaveLength(100);
-});
+it('a result with a context can be the options of a write, and one without a context cannot', async () => {
+  const { node, settled } = await oneNode('quorum');
+  await settled(node.write('a', 1));
+  const quorum = node as QuorumReplicated<unknown>;
+  const seen = await settled(quorum.read('a'));
+  const [item] = (await settled(node.scan())).items;
+  await settled(node.write('a', 2, seen));
+  await settled(node.write('a', 3, item));
+  expect((await settled(quorum.read('a'))).siblings.toSorted()).toEqual([2, 3]);
 
-it('a function without onError warns', async () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-  onTestFinished(() => {
-    warn.mockRestore();
-  });
-  await pruneBackups(storageInMemory(), untyped({ keep: 1, olderThanMs: 5 }));
-  expect(String(warn.mock.calls[0]?.[0])).toMatch(/pruneBackups ignored an option.*olderThanMs/);
+  const primary = await oneNode('primary');
+  const read = await primary.settled(primary.node.read('a'));
+  await expect(primary.node.write('a', 1, read)).rejects.toMatchObject({ code: 'INVALID_OPTION' });
 });
 
 it.each(['primary', 'consensus'] as const)(

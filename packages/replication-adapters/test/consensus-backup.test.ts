@@ -54,7 +54,7 @@ async function group(options: { readonly originInTokens?: boolean } = {}) {
     return log;
   };
   const [log, other] = await Promise.all([start('a'), start('b'), start('c')]);
-  const node = await replicate<number>({ mode: 'consensus', log: other, transactions: true, ...options });
+  const node = await replicate<number>({ mode: 'consensus', log: other, ...options });
   const values = (...keys: string[]) =>
     Promise.all(keys.map(async (key) => (await node.read(key, { level: 'newest' })).value));
   return { log, node, values };

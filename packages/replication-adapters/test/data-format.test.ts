@@ -1,10 +1,47 @@
 import { readFileSync } from 'node:fs';
-import { expect, it } from 'vitest';
+import { memoryStore } from '@quorate/replication-adapters';
+import type { Transport } from '@quorate/transport';
+import { describe, expect, it } from 'vitest';
 import { decodeChange, encodeChange } from '../src/core/causal.js';
 import { formatPlace, parsePlace } from '../src/core/data-tokens.js';
+import { decodeHandshake, type Handshake } from '../src/core/lineage.js';
 import { chain, continues, expiryOf, follows, START } from '../src/core/position.js';
 import { transactionRequest } from '../src/core/transactions.js';
 import { decodeVersion, encodeVersion } from '../src/core/versions.js';
+import { dataGroup } from './data-group.js';
+
+describe.each(['primary', 'quorum', 'causal'] as const)('a group in the mode %s', (mode) => {
+  it('takes a key that expires, through a restart and a new disk while a member is down', async () => {
+    const { at, settled, runtime, stop, restart } = await dataGroup(mode);
+    await settled(at('a').write('plain', 1));
+    await stop('c');
+    await restart('a');
+    await settled(at('a').write('session', 1, { ttlMs: 60_000, timeoutMs: 30_000 }));
+    if (mode !== 'causal') return;
+    await restart('b', memoryStore());
+    await runtime.advance(3_000);
+    await settled(at('b').write('session', 2, { ttlMs: 60_000 }));
+  });
+
+  it('sends and stores the level, without which 1.6.0 refuses expiry and transactions', async () => {
+    const sent: Handshake[] = [];
+    const { at, settled, runtime, stores } = await dataGroup(mode, {
+      transport(transport) {
+        const request = transport.request.bind(transport);
+        const noting: Transport['request'] = (to, channel, body, options) => {
+          if (channel.endsWith('/hello')) sent.push(decodeHandshake(body));
+          return request(to, channel, body, options);
+        };
+        return Object.assign(transport, { request: noting });
+      },
+    });
+    await settled(at('a').write('plain', 1));
+    await runtime.advance(300);
+    expect(new Set(sent.map(({ reads }) => reads))).toEqual(new Set([2]));
+    for (const store of stores.values())
+      expect(JSON.parse((await store.load()).notes)).toMatchObject({ lineage: { level: 2 } });
+  });
+});
 
 it('reads and writes the records, messages and tokens of the golden file', () => {
   const golden = JSON.parse(readFileSync(new URL('golden/data-v1.json', import.meta.url), 'utf8')) as Record<

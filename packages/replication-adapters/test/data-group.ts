@@ -83,7 +83,7 @@ export async function dataGroup<T = unknown>(mode: Mode, setup: Setup = {}) {
       stateMachine: new KvMachine(),
     });
     await transport.start();
-    const node = await replicate<T>({ mode, log, runtime: clock, transactions: true, ...setup.options });
+    const node = await replicate<T>({ mode, log, runtime: clock, ...setup.options });
     running.set(id, { node, transport, log });
   };
   const stop = async (id: string): Promise<void> => {

@@ -3,11 +3,10 @@ import { createRing } from '@quorate/hash-ring';
 import { type MemberChange, memoryStore } from '@quorate/replication-adapters';
 import { backup } from '@quorate/replication-adapters/backup';
 import { errorCode } from '@quorate/runtime';
-import { TransportError } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
 import { memoryStorage } from './simulation/history-backups.js';
-import { virtualGroup, withMethods } from './virtual-group.js';
+import { virtualGroup } from './virtual-group.js';
 
 const ring = (members: readonly string[]) => createRing(members.map((id) => ({ id })));
 const MODES = {
@@ -177,37 +176,6 @@ it.each([
   await group.start('d');
   await expect(change(group, 'a', what)).rejects.toMatchObject(failure('CHANGE_REFUSED', text));
 });
-
-it.each(['primary', 'quorum', 'causal'])(
-  'refuses a change beside an earlier release, and works on: %s',
-  async (mode) => {
-    const group = await filled({ mode });
-    const isNew = (channel: string) => /\/(?:hello|change-members)$/.test(channel);
-    // Such a release neither sends nor takes handshakes, and answers whoever asks.
-    await group.start('c', undefined, (transport) =>
-      withMethods(transport, {
-        respond: (channel, handle) => (isNew(channel) ? () => undefined : transport.respond(channel, handle)),
-        request: (to, channel, ...rest) =>
-          isNew(channel)
-            ? Promise.reject(new TransportError('NO_HANDLER', 'no handshakes', { definite: true }))
-            : transport.request(to, channel, ...rest),
-      }),
-    );
-    await group.start('d');
-    await group.runtime.advance(3_000);
-    await group.write('c', 'later', 2);
-    await group.runtime.advance(500);
-    while (mode === 'primary' && (await group.primary()) === 'c')
-      await group.settled(group.at('c').stepDown());
-    await group.runtime.advance(500);
-    const caller = mode === 'primary' ? await group.primary() : 'a';
-    for (const what of [{ add: ['d'] }, { remove: ['c'] }])
-      await expect(change(group, caller, what)).rejects.toMatchObject(failure('MEMBER_TOO_OLD', 'c cannot'));
-    expect(await group.read('b', 'later')).toBe(2);
-    await group.start('c');
-    expect(await change(group, 'a', { add: ['d'] })).toHaveLength(4);
-  },
-);
 
 it('adds a node that connects only just after the call', async () => {
   const group = await filled({ mode: 'primary' });

@@ -123,9 +123,10 @@ it.each(['quorum', 'multi-primary', 'causal'] as const)('is refused by name in t
   await expect(at('a').readMany(['x'])).rejects.toThrow(/UNSUPPORTED: `readMany` needs one order/);
 });
 
-it('is refused over a log until the operator says that every member is updated', async () => {
-  const { at } = await dataGroup('consensus', { members: ['a'], options: { transactions: false } });
-  await expect(at('a').transact(writes(1, 'x', 'y'))).rejects.toThrow(/UNSUPPORTED.*`transactions: true`/);
+it.each([undefined, true, false])('works over a log with transactions: %s', async (transactions) => {
+  const { at, settled } = await dataGroup('consensus', { members: ['a'], options: { transactions } });
+  await settled(at('a').transact(writes(1, 'x', 'y')));
+  expect(await settled(at('a').readMany(['x', 'y']))).toMatchObject([{ value: 1 }, { value: 1 }]);
 });
 
 it('refuses an acknowledgement that does not exist, on every node', async () => {

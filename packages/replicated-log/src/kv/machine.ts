@@ -51,7 +51,7 @@ export interface KvChangesAnswer extends KvAnswer {
 /** The answer to the query `all`, which has its keys in pages, so that a reader can let the event loop turn between them. */
 export interface KvAllAnswer extends KvAnswer {
   /** In no particular order. Later writes do not show in them. They can be read once. */
-  readonly pages?: Iterable<KvAnswer>;
+  readonly pages: Iterable<KvAnswer>;
 }
 
 /** The time at which a key expires, unless it was written again. */

@@ -1,8 +1,7 @@
 /** Lists and prunes the backups of a storage. */
-import { integerOption, numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { integerOption, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Point } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
-import { UnknownOptions } from '../support/unknown-options.js';
 import { LOCK_WAIT_MS, withLock } from './lock.js';
 import { endOf, lastBackups, latestWholeBackup, listSeries, type Series } from './series.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
@@ -70,11 +69,7 @@ export async function pruneBackups(
     readonly runtime?: Runtime;
   },
 ): Promise<void> {
-  new UnknownOptions(systemRuntime).report('pruneBackups', options, {
-    keep: true,
-    waitMs: true,
-    runtime: true,
-  });
+  optionNames('options', options, { keep: true, waitMs: true, runtime: true });
   const { runtime = systemRuntime, waitMs = LOCK_WAIT_MS } = options;
   const keep = integerOption('keep', options.keep, { min: 1 });
   const limits = { runtime, timeoutMs: BACKUP_TIMEOUT_MS, waitMs: numberOption('waitMs', waitMs) };

@@ -37,7 +37,7 @@ export const isLog = (data: NodeData): data is Log => 'propose' in data;
 
 /** Names the backup that is being restored, until that is done. Users cannot write this key. */
 const RESTORING = '\0restoring';
-/** Has the origin of the backup from which the log was restored. With this prefix, release 4 also leaves it out of backups. */
+/** Has the origin of the backup from which the log was restored. The prefix keeps it out of backups. */
 const PARENT = `${FORMER_MEMBER}\0parent`;
 /** In backups of release 4, begins the key of an entry that has all keys of one transaction. */
 const TRANSACTION = '\0transaction ';
@@ -48,9 +48,8 @@ const PAGE_KEYS = 256;
 /** All keys of one moment, by default read linearizably. The values are shared with the state machine, not copied. */
 async function pagesOf(log: Log, options: KvReadOptions = {}): Promise<Iterable<KvAnswer>> {
   const { level = 'linearizable', ...call } = options;
-  const { pages }: KvAllAnswer = await log.read({ type: 'all' }, level, call);
-  // The state machine of an earlier release can only list its keys.
-  return pages ?? [await createKvClient(log).list('', { ...options, limit: Number.MAX_SAFE_INTEGER })];
+  const { pages } = (await log.read({ type: 'all' }, level, call)) as KvAllAnswer;
+  return pages;
 }
 
 /** The items that a backup has, and the items in which the log keeps facts about itself. */

@@ -1,4 +1,4 @@
-import { errorCode, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 import type { OpenStore } from '../history/supervisor.js';
 import { askApplied } from './all-applied.js';
 
@@ -36,8 +36,7 @@ export class CopySource {
     if (this.allows(member) || this.#standIns === undefined) return this.allows(member);
     const isThere = await askApplied(transport, member, { timeoutMs: PING_MS, signal: this.stopped }).then(
       () => true,
-      // An earlier release does not know the question.
-      (error: unknown) => errorCode(error) === 'NO_HANDLER',
+      () => false,
     );
     if (isThere) this.answered(member);
     else this.failed(member);

@@ -15,7 +15,6 @@ import type { Place } from '../core/data-tokens.js';
 import { type Expiry, expiryTime, isDue } from '../core/transactions.js';
 import type { CallOptions, Item, ReadLevel, ReadOptions, ReadResult, WriteResult } from '../data/contract.js';
 import type { ExpiryQueue } from '../data/expiry-queue.js';
-import { requireLevel } from '../history/level.js';
 import { changesIn, endOf, historiesOf } from '../data/own-log.js';
 import { firstKeys, readPage } from '../data/pages.js';
 import {
@@ -99,9 +98,8 @@ export class CausalData<T> implements DataSource<T> {
     expiry: Expiry | undefined,
     options: CallOptions,
   ): Promise<WriteResult> {
-    return this.#within(options, async ({ signal }) => {
+    return this.#within(options, ({ signal }) => {
       if (expiry === undefined) return this.calls.store({ key, value }, signal);
-      await requireLevel(this.parts, 'a key that expires', signal);
       return this.calls.store(
         { key, value, expiresAtMs: expiryTime(expiry, this.parts.runtime.now()) },
         signal,
@@ -233,7 +231,6 @@ export class CausalData<T> implements DataSource<T> {
     const { transport } = this.parts;
     const { key, value, expiresAtMs = 0, ifVersion } = change;
     const { signal } = limit;
-    await requireLevel(this.parts, '`update` in a causal group', signal);
     let home = this.#homeOf(key);
     for (; home === undefined; home = this.#homeOf(key)) {
       await sleep(transport.runtime, CHANGE_POLL_MS);

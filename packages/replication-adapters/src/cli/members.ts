@@ -99,7 +99,7 @@ async function askInTurn(
 function reasonToGoOn(node: string, error: unknown): string {
   const code = errorCode(error) ?? '';
   if (code === 'NO_HANDLER')
-    return `${node} does not run this group (check --group), runs an earlier release, or is in the mode consensus without the option transport`;
+    return `${node} does not run this group (check --group), or is in the mode consensus without the option transport`;
   if (error instanceof TransportError && !error.definite) {
     const message = `${node} did not answer, and a change may continue without it; run the command again`;
     throw new QuorateError('UNKNOWN_OUTCOME', message, { cause: error });

@@ -1,6 +1,6 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
-import { errorCode, type Health, identifierOption, type Runtime } from '@quorate/runtime';
+import { errorCode, type Health, identifierOption, optionNames, type Runtime } from '@quorate/runtime';
 import { HealthTracker, messageWithoutCode, worstHealth } from '@quorate/runtime/internal';
 import type { Transport, Unsubscribe } from '@quorate/transport';
 import { GROUP_SOURCE, type GroupSource } from '../history/group-source.js';
@@ -20,7 +20,7 @@ import type {
 import { foreignVersion, splitToken, withOrigin } from '../core/group-token.js';
 import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from '../core/log-values.js';
 import { isDue } from '../core/transactions.js';
-import { type CallSettings, CLOSE, READ, WRITE } from '../data/call-settings.js';
+import { type CallSettings, CLOSE, READ } from '../data/call-settings.js';
 import { DataCalls } from '../data/calls.js';
 import { checkLevelName, checkVersion, expiryOfWrite, refuseContext } from '../data/input.js';
 import { versionConflict } from '../data/source.js';
@@ -33,7 +33,6 @@ import { serveMembers } from '../members/remote.js';
 interface Settings<T> {
   readonly codec: Codec<T>;
   readonly originInTokens: boolean;
-  readonly transactions: boolean;
   readonly runtime: Runtime;
   /** The channels of `quorate replica members`, if the node serves that command. */
   readonly channels: Transport | undefined;
@@ -77,21 +76,24 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
     const { codec, runtime } = this.settings;
-    const ttlMs = this.#data.ttlOf(expiryOfWrite(options, false, runtime));
-    return this.#put(key, encodeLogValue(codec.encode(value)), ttlMs, this.calls.of('write', options, WRITE));
+    const checked = this.calls.ofWrite(options);
+    const ttlMs = this.#data.ttlOf(expiryOfWrite(checked, false, runtime));
+    return this.#put(key, encodeLogValue(codec.encode(value)), ttlMs, checked);
   }
 
   async delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
-    expiryOfWrite(options, true, this.settings.runtime);
-    return this.#put(key, DELETED, TOMBSTONE_MS, this.calls.of('delete', options, WRITE));
+    const checked = this.calls.ofWrite(options);
+    expiryOfWrite(checked, true, this.settings.runtime);
+    return this.#put(key, DELETED, TOMBSTONE_MS, checked);
   }
 
   async read(
     key: string,
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
-    checkLevelName(options.level);
-    return this.#data.read(identifierOption('key', key), this.calls.of('read', options, READ));
+    const checked = this.calls.of(options, READ);
+    checkLevelName(checked.level);
+    return this.#data.read(identifierOption('key', key), checked);
   }
 
   status(): MemberStatus {
@@ -129,11 +131,12 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   }
 
   /** Ends the calls through this object. The log stays open: close it yourself. */
-  close(options?: CloseOptions): Promise<void> {
-    this.calls.reportUnknown('close', options, CLOSE);
-    this.#closed = true;
-    this.#stopServing?.();
-    return Promise.resolve();
+  close(options: CloseOptions = {}): Promise<void> {
+    return Promise.try(() => {
+      optionNames('options', options, CLOSE);
+      this.#closed = true;
+      this.#stopServing?.();
+    });
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -8,8 +8,8 @@
  * ```
  *
  * A store keeps its origin for good, and exchanges nothing with a store of another. An origin admits every empty store,
- * but a store with data only if it was there at the founding. Until then, as beside a release that knows no origins,
- * nodes trust each other, except that a restored store waits.
+ * but a store with data only if it was there at the founding. Until then, nodes trust each other, except that a
+ * restored store waits.
  */
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { Ballot, Roster } from './roster.js';
@@ -47,7 +47,7 @@ export interface Lineage {
    */
   readonly announced?: Sweeps | undefined;
   readonly swept?: Sweeps | undefined;
-  /** Every member has shown that it reads this {@link LEVEL}. */
+  /** The {@link LEVEL} of all members. Without it, a node of 1.6.0 refuses expiry and transactions while a member is down. */
   readonly level?: number | undefined;
   /** The members, once they have changed at run time, and the highest ballot that was promised for a change. */
   readonly roster?: Roster | undefined;
@@ -60,7 +60,7 @@ export interface Lineage {
   readonly placed?: boolean | undefined;
 }
 
-/** The records and messages that this release reads. 2 adds expiry, transactions, lists of keys and updates. */
+/** The records and messages that a node reads. 2 includes expiry, transactions, lists of keys and updates. */
 export const LEVEL = 2;
 
 /** A node's introduction of itself. */
@@ -77,8 +77,8 @@ export interface Handshake {
   readonly doubted: boolean;
   /** Its log is whole as far as it goes, but shorter than it was. */
   readonly setBack: boolean;
-  /** The {@link LEVEL} of the node's release; absent for 1. */
-  readonly reads?: number;
+  /** The {@link LEVEL} of the node. Without it, a peer of 1.6.0 refuses expiry and transactions. */
+  readonly reads: number;
   /** A sweep that the node announces. */
   readonly sweep?: number | undefined;
   /** The step of a change of members whose work the node has finished. */
@@ -113,7 +113,7 @@ export function relationOf(a: Identity, b: Identity): Relation {
 
 function admits({ founders, parent }: Origin, member: Identity, { lineage, root }: Identity): boolean {
   if (lineage.began === 'empty' || founders.includes(lineage.disk)) return true;
-  // With a primary, a release without origins drops the lineage from the notes. The log still begins as the group's.
+  // With a primary, a store may have lost its lineage under a release without origins. Its log still begins as the group's.
   return lineage.began === 'legacy' && root !== undefined && root === member.root && parent === undefined;
 }
 
@@ -139,12 +139,6 @@ export function adoption(own: Lineage, { origin, announced, swept }: Lineage): P
 /** Whether keys of a restored group may still be on their way to their owners. */
 export function awaitsPlacement({ origin, placed }: Lineage): boolean {
   return origin?.unplaced === true && placed !== true;
-}
-
-/** Whether the members read this release's level: all their handshakes say so, or a peer of the group has seen them say so. */
-export function hasLevel(peer: Handshake, members: readonly (Handshake | undefined)[]): boolean {
-  const isVouched = members.includes(peer) && (peer.lineage.level ?? 1) >= LEVEL;
-  return isVouched || members.every((handshake) => (handshake?.reads ?? 1) >= LEVEL);
 }
 
 /** The number of a member's last sweep. */

@@ -69,7 +69,7 @@ export const surveyRequest = {
     decoded(bytes, (from) => ({ epoch: from.varint(), leased: flag(from) })),
 };
 
-/** A lagging node answers as a complete one without entries, which no other is. Earlier releases then count it too. */
+/** A lagging node answers as a complete one without entries, which no other is. */
 export const surveyAnswer = {
   encode: ({ epoch, granted, hasPrimary, complete, lagging = false, last }: Omit<Survey, 'node'>) =>
     writer()

@@ -33,6 +33,8 @@ const SCAN = {
   limit: true,
   page: true,
 } as const;
+const TRANSACT = { ...CALL, ack: true } as const;
+const UPDATE = { ...TRANSACT, ttlMs: true, expiresAt: true } as const;
 const DEFAULT_LIMIT = 100;
 
 /** The calls that are alike in all modes: checks their arguments, writes and reads their tokens, and asks the mode. */
@@ -53,14 +55,7 @@ export class DataCalls<T> implements ReplicatedData<T> {
   }
 
   async scan(options: ScanOptions = {}): Promise<ScanPage<T>> {
-    const {
-      prefix,
-      from,
-      before,
-      limit = DEFAULT_LIMIT,
-      page,
-      ...read
-    } = this.calls.timed(optionNames('options', options, SCAN));
+    const { prefix, from, before, limit = DEFAULT_LIMIT, page, ...read } = this.calls.of(options, SCAN);
     checkLevel(read.level);
     integerOption('limit', limit, { min: 1, max: MAX_KEYS });
     const range = rangeOf(
@@ -107,8 +102,7 @@ export class DataCalls<T> implements ReplicatedData<T> {
   async update(key: string, change: Updater<T>, options: UpdateOptions = {}): Promise<UpdateResult<T>> {
     identifierOption('key', key);
     functionOption('change', change);
-    optionNames('options', options, { ...CALL, ack: true, ttlMs: true, expiresAt: true });
-    return this.#updates.run(key, change, this.calls.timed(options));
+    return this.#updates.run(key, change, this.calls.of(options, UPDATE));
   }
 
   async transact(
@@ -117,18 +111,19 @@ export class DataCalls<T> implements ReplicatedData<T> {
   ): Promise<TransactionResult> {
     const source = this.#source();
     if (source.transact === undefined) throw needsOneOrder('transact');
-    optionNames('options', options, { ...CALL, ack: true });
-    return source.transact(stepsOption(steps, this.#runtime), this.calls.timed(options));
+    const checked = this.calls.of(options, TRANSACT);
+    return source.transact(stepsOption(steps, this.#runtime), checked);
   }
 
   async readMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly ReadResult<T>[]> {
     const source = this.#source();
     if (source.readMany === undefined) throw needsOneOrder('readMany');
-    checkLevel(optionNames('options', options, READ).level);
+    const checked = this.calls.of(options, READ);
+    checkLevel(checked.level);
     checkList('keys', keys);
     return source.readMany(
       keys.map((key, at) => identifierOption(`keys[${String(at)}]`, key)),
-      this.calls.timed(options),
+      checked,
     );
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Decides whom a node may talk to, and whether its own store can be trusted.
  *
- * Before two nodes exchange anything, they exchange handshakes, and again whenever one has opened its store anew. A peer
- * without a handler for handshakes is of a release that knows no origins. core/lineage.ts has the rules.
+ * Before two nodes exchange anything, they exchange handshakes, and again whenever one has opened its store anew.
+ * core/lineage.ts has the rules.
  */
 import { DeadlineError, type Runtime } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
@@ -14,7 +14,6 @@ import {
   decodeHandshake,
   encodeHandshake,
   foundOrigin,
-  hasLevel,
   isBeyond,
   isOutdated,
   LEVEL,
@@ -44,7 +43,7 @@ export interface PeerTrustParts {
   readonly hasOneLog: boolean;
 }
 
-/** The knowledge of one peer. Without a handshake it runs an earlier release, or does not run this group at the moment. */
+/** The knowledge of one peer. Without a handshake it does not run this group at the moment. */
 interface View {
   readonly handshake?: Handshake;
   /** The highest count of writes of its store before its present life. */
@@ -67,8 +66,6 @@ export class PeerTrust extends RosterState {
   readonly #answered = new Set<string>();
   /** Peers that have seen this store further than it was found. */
   readonly #witnesses = new Set<string>();
-  /** Peers that have sent messages, but take no handshakes. */
-  readonly #earlierRelease = new Set<string>();
   readonly #news: Condition;
   #writer: Writer | undefined;
   /** The store as it was found. */
@@ -94,11 +91,6 @@ export class PeerTrust extends RosterState {
     await Promise.all(others.map((id) => this.#exchange(id)));
   }
 
-  /** Whether a peer runs this group with a release that takes no handshakes. */
-  runsEarlierRelease(peer: string): boolean {
-    return this.#earlierRelease.has(peer);
-  }
-
   /** Begins to answer handshakes. */
   async start(writer: Writer | undefined): Promise<void> {
     const { transport, log } = this.parts;
@@ -114,7 +106,6 @@ export class PeerTrust extends RosterState {
     }
     transport.respond('hello', ({ from, body }) => this.#answer(from, decodeHandshake(body)));
     transport.onPeer(({ type, peer }) => {
-      this.#earlierRelease.delete(peer);
       // An exchange from before this session will fail.
       this.#greetings.delete(peer);
       if (type === 'up' && this.#others.includes(peer)) void this.greet(peer);
@@ -129,8 +120,7 @@ export class PeerTrust extends RosterState {
     if (this.#isSettled) return;
     const runtime = this.#runtime;
     let dueMs = runtime.monotonic() + FIRST_MEMBER_MS;
-    const isHeard = (id: string): boolean => this.#answered.has(id) || this.#earlierRelease.has(id);
-    while (!this.#others.every(isHeard) && runtime.monotonic() < dueMs) {
+    while (!this.#others.every((id) => this.#answered.has(id)) && runtime.monotonic() < dueMs) {
       if (this.#metSameOrigin) dueMs = Math.min(dueMs, runtime.monotonic() + OTHER_MEMBERS_MS);
       await this.#news.wait(Math.max(1, dueMs - runtime.monotonic()), signal);
       signal.throwIfAborted();
@@ -201,14 +191,6 @@ export class PeerTrust extends RosterState {
     return this.#witnesses.has(peer);
   }
 
-  /** Notes that a peer runs this group. */
-  heardFrom(peer: string): void {
-    const view = this.#views.get(peer);
-    if (view === undefined || view.handshake !== undefined || this.#earlierRelease.has(peer)) return;
-    this.#earlierRelease.add(peer);
-    this.#news.notifyAll();
-  }
-
   /** The last handshake of a member, this node included. */
   handshakeOf(member: string): Handshake | undefined {
     return member === this.parts.transport.self ? this.#handshake() : this.#views.get(member)?.handshake;
@@ -239,8 +221,8 @@ export class PeerTrust extends RosterState {
   }
 
   /**
-   * Tells every member of a sweep, once all have the deletions that it is for. Returns its number, which is 0 while some
-   * member cannot keep it; undefined if a member was not reached.
+   * Tells every member of a sweep, once all have the deletions that it is for. Returns its number, which is 0 while the
+   * group has no origin; undefined if a member was not reached.
    */
   async announceSweep(): Promise<number | undefined> {
     const { log, transport } = this.parts;
@@ -248,7 +230,7 @@ export class PeerTrust extends RosterState {
     const roster = this.roster;
     // A node that joins takes its numbers from one member, and could miss this one.
     if (roster.change !== undefined) return undefined;
-    if (log.lineage.origin === undefined || this.#others.some((id) => this.#earlierRelease.has(id))) return 0;
+    if (log.lineage.origin === undefined) return 0;
     // This store may have been set back, so the others may know higher numbers.
     const known = [self, ...this.#others].map((id) => sweepOf(this.handshakeOf(id)?.lineage.announced, self));
     const sweep = Math.max(...known) + 1;
@@ -317,8 +299,7 @@ export class PeerTrust extends RosterState {
     const { log, report } = this.parts;
     const wasForeign = this.#relation(peer) === 'foreign';
     this.#remember(peer, handshake);
-    const handshakes = this.#others.map((id) => this.handshakeOf(id));
-    if (hasLevel(handshake, handshakes)) log.amendLater({ level: LEVEL });
+    log.amendLater({ level: LEVEL });
     const writes: Promise<void>[] = [];
     const hadOrigin = log.lineage.origin !== undefined;
     if (!hadOrigin && this.#relation(peer) === 'pending') writes.push(this.#join(peer, handshake));
@@ -367,7 +348,6 @@ export class PeerTrust extends RosterState {
         : { handshake };
     this.#views.set(peer, view);
     this.#lastViews.set(peer, view);
-    this.#earlierRelease.delete(peer);
   }
 
   #checkSweeps({ lineage: { swept } }: Handshake): void {
@@ -406,8 +386,7 @@ export class PeerTrust extends RosterState {
     if (view === undefined) return undefined;
     const { lineage } = this.parts.log;
     if (view.handshake !== undefined) return relationOf({ lineage, root: this.#root }, view.handshake);
-    if (lineage.began !== 'restored' || lineage.origin !== undefined) return 'same-origin';
-    return this.#earlierRelease.has(peer) ? 'foreign' : 'pending';
+    return lineage.began === 'restored' && lineage.origin === undefined ? 'pending' : 'same-origin';
   }
 
   /** Until the members change at run time, lists may differ, because operators restart the nodes with a new one. */

@@ -35,7 +35,6 @@ export function peersOf(transport: Transport, membership: PeerTrust): Peers {
     },
     subscribe: (channel, handle) =>
       transport.subscribe(channel, (message) => {
-        membership.heardFrom(message.from);
         if (mayPass(message.from)) handle(message);
       }),
     async request(to, channel, body, options) {
@@ -48,7 +47,6 @@ export function peersOf(transport: Transport, membership: PeerTrust): Peers {
     respond: (channel, handle) =>
       transport.respond(channel, (request) => {
         const { from, signal } = request;
-        membership.heardFrom(from);
         if (membership.trusts(from)) return handle(request);
         return membership.meet(from, signal).then((isTrusted) => {
           if (!isTrusted) throw untrusted(from);

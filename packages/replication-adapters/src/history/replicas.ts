@@ -1,5 +1,5 @@
 /** The objects that users hold. Each passes its calls to the node that runs at the moment. */
-import type { Health } from '@quorate/runtime';
+import { type Health, optionNames } from '@quorate/runtime';
 import { GROUP_SOURCE, type GroupSource } from './group-source.js';
 import type {
   CallOptions,
@@ -20,7 +20,7 @@ import type {
   WriteResult,
 } from '../contract.js';
 import type { ReplicatedData } from '../data/contract.js';
-import { CALL, type CallSettings, CLOSE, READ, WRITE } from '../data/call-settings.js';
+import { CALL, type CallSettings, CLOSE, READ } from '../data/call-settings.js';
 import { DataCalls } from '../data/calls.js';
 import { checkLevelName } from '../data/input.js';
 import type { DataSource } from '../data/source.js';
@@ -49,22 +49,22 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
     super(supervisor.runtime, () => supervisor.node.data, calls);
   }
 
-  async write(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+  async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
     const { node, service } = this.supervisor;
-    return service.write(node.write(key, value, this.calls.of('write', options, WRITE)));
+    return service.write(node.write(key, value, this.calls.ofWrite(options)));
   }
 
-  async delete(key: string, options?: WriteOptions): Promise<WriteResult> {
+  async delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
     const { node, service } = this.supervisor;
-    return service.write(node.delete(key, this.calls.of('delete', options, WRITE)));
+    return service.write(node.delete(key, this.calls.ofWrite(options)));
   }
 
   async read(
     key: string,
-    options?: CallOptions & { readonly level?: ReadLevel },
+    options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>> {
-    checkLevelName(options?.level);
-    const checked = this.calls.of('read', options, READ);
+    const checked = this.calls.of(options, READ);
+    checkLevelName(checked.level);
     return this.supervisor.node.read(key, checked) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
   }
 
@@ -84,9 +84,8 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
     return this.supervisor.health();
   }
 
-  close(options?: CloseOptions): Promise<void> {
-    this.calls.reportUnknown('close', options, CLOSE);
-    return this.supervisor.close(options);
+  async close(options: CloseOptions = {}): Promise<void> {
+    return this.supervisor.close(optionNames('options', options, CLOSE));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -100,8 +99,8 @@ export class PrimaryMember<T> extends Replica<T, NodeOf<PrimaryReplicated<T>>> {
     return { ...this.supervisor.lastNode.status(), ...super.status() };
   }
 
-  async stepDown(options?: CallOptions): Promise<void> {
-    return this.supervisor.node.stepDown(this.calls.of('stepDown', options, CALL));
+  async stepDown(options: CallOptions = {}): Promise<void> {
+    return this.supervisor.node.stepDown(this.calls.of(options, CALL));
   }
 }
 
@@ -121,26 +120,26 @@ export class MultiPrimaryMember<T> extends QuorumMember<T, NodeOf<MultiPrimaryRe
   counter(key: string): MergingCounter {
     const counter = (): MergingCounter => this.supervisor.node.counter(key);
     return {
-      add: async (amount, options) => counter().add(amount, this.calls.of('counter.add', options, CALL)),
-      value: async (options) => counter().value(this.calls.of('counter.value', options, CALL)),
+      add: async (amount, options = {}) => counter().add(amount, this.calls.of(options, CALL)),
+      value: async (options = {}) => counter().value(this.calls.of(options, CALL)),
     };
   }
 
   set<V>(key: string): MergingSet<V> {
     const set = (): MergingSet<V> => this.supervisor.node.set(key);
     return {
-      add: async (elements, options) => set().add(elements, this.calls.of('set.add', options, CALL)),
-      delete: async (elements, options) => set().delete(elements, this.calls.of('set.delete', options, CALL)),
-      values: async (options) => set().values(this.calls.of('set.values', options, CALL)),
+      add: async (elements, options = {}) => set().add(elements, this.calls.of(options, CALL)),
+      delete: async (elements, options = {}) => set().delete(elements, this.calls.of(options, CALL)),
+      values: async (options = {}) => set().values(this.calls.of(options, CALL)),
     };
   }
 
   map<V>(key: string): MergingMap<V> {
     const map = (): MergingMap<V> => this.supervisor.node.map(key);
     return {
-      set: async (field, value, options) => map().set(field, value, this.calls.of('map.set', options, CALL)),
-      delete: async (field, options) => map().delete(field, this.calls.of('map.delete', options, CALL)),
-      entries: async (options) => map().entries(this.calls.of('map.entries', options, CALL)),
+      set: async (field, value, options = {}) => map().set(field, value, this.calls.of(options, CALL)),
+      delete: async (field, options = {}) => map().delete(field, this.calls.of(options, CALL)),
+      entries: async (options = {}) => map().entries(this.calls.of(options, CALL)),
     };
   }
 }

@@ -28,7 +28,7 @@ export interface LogNotes {
   readonly lagging?: boolean;
   /** Only in the modes quorum and multi-primary: this node's later writes have numbers above this one. */
   readonly writesBefore?: number;
-  /** Whether the log has had a transaction or a value that expires, which earlier releases cannot read. */
+  /** Whether the log has had a transaction or a value that expires. The store then has {@link EXTENDED_FORMAT}. */
   readonly extended?: boolean;
   /** Only without a primary: deletions up to this entry may be forgotten. */
   readonly forgotten?: number;
@@ -53,9 +53,9 @@ export interface CausalNotes {
   readonly gap?: string | undefined;
 }
 
-/** The version of the stored data. Earlier releases ignore the notes that they do not know. */
+/** The version of the stored data. A reader ignores the notes that it does not know. */
 export const FORMAT = 1;
-/** The version of a store that is `extended`, so that earlier releases refuse it. */
+/** The version of a store that is `extended`. */
 export const EXTENDED_FORMAT = 2;
 /** The notes of an empty store. */
 export const NEW: LogNotes = { commit: 0, compacted: 0, reaped: 0, completeAt: 0 };

@@ -7,7 +7,7 @@ const MAX_DOUBLINGS = 3;
 const PINGS_PER_DEADLINE = 8;
 
 /**
- * The deadlines of a node's pulls. A large value or transaction cannot be split, and earlier releases never shrink their pages.
+ * The deadlines of a node's pulls. A large value or transaction cannot be split.
  * So each miss doubles the deadline for that member, until the end of its log arrives within the usual one.
  *
  * A lost pull must not cost such a long deadline. On a slow line, the answer to a ping waits behind the page. So if a ping

@@ -112,14 +112,11 @@ export class MemberChanges {
   /** See `GroupMember.status`. `isRunning` is false while the node is stopped. */
   status(isRunning: boolean): MemberStatus {
     const { membership, node, channels, log } = this.parts;
-    const { sets, change, active, others } = membership.roster;
+    const { sets, change, active } = membership.roster;
     const isUsable = isRunning && membership.refusal === undefined && active.includes(channels.self);
     // An empty store cannot tell whether its group has data.
     const isInformed =
-      membership.isProven ||
-      log.lineage.origin !== undefined ||
-      log.lineage.began !== 'empty' ||
-      others.some((id) => membership.runsEarlierRelease(id));
+      membership.isProven || log.lineage.origin !== undefined || log.lineage.began !== 'empty';
     const filling = isUsable && isInformed ? node.filling() : 0;
     const complete = filling === undefined && membership.isOpen;
     return {

@@ -52,7 +52,7 @@ export interface GroupMember {
    * the removed ones can be switched off. Call it on any member; in the mode consensus, on the leader. It is safe to repeat.
    *
    * Rejects with `CHANGE_REFUSED`, and changes nothing, if a node that stays or joins is out of reach, or the change would
-   * endanger a quorum or remove the last copy; with `MEMBER_TOO_OLD` while a member runs a release without this call.
+   * endanger a quorum or remove the last copy.
    */
   changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]>;
 }

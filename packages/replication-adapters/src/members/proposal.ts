@@ -126,32 +126,19 @@ export class Proposals {
     forcedOut: readonly string[],
     ballot?: Ballot,
   ): Promise<{ readonly next: Roster; readonly answers: ReadonlyMap<string, Answer> } | undefined> {
-    const { channels, log, membership } = this.parts;
+    const { channels, log } = this.parts;
     const members = activeOf(base);
     const question = { origin: log.lineage.origin?.id ?? '', to, ballot };
     // This node promises first: after a crash it then knows that it has to propose again.
     const answers = new Map([[channels.self, await this.#answer(question)]]);
     const others = [...new Set([...members, ...to])].filter((id) => id !== channels.self);
-    const tooOld: string[] = [];
     await Promise.all(
       others.map(async (id) => {
-        try {
-          const answer = await this.#ask(id, question, to.includes(id) ? ATTEMPTS : 1);
-          if (answer.store !== 'foreign' || !members.includes(id)) answers.set(id, answer);
-        } catch (error) {
-          // A group gets its origin once all members have met that know origins.
-          const mayBeOld =
-            membership.runsEarlierRelease(id) || (question.origin === '' && members.includes(id));
-          if (errorCode(error) === 'NO_HANDLER' && mayBeOld) tooOld.push(id);
-        }
+        const answer = await this.#ask(id, question, to.includes(id) ? ATTEMPTS : 1).catch(() => undefined);
+        if (answer !== undefined && (answer.store !== 'foreign' || !members.includes(id)))
+          answers.set(id, answer);
       }),
     );
-    if (tooOld.length > 0) {
-      throw new ReplicationError(
-        'MEMBER_TOO_OLD',
-        `${tooOld.sort().join(', ')} cannot change members at run time; run this group with the present release on every member first`,
-      );
-    }
     if (question.origin === '') throw refused('a new group needs all members once before it can change');
     for (const [id, { roster, promised, store }] of answers) {
       if (store === 'foreign') continue;

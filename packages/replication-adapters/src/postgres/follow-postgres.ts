@@ -6,6 +6,7 @@ import {
   type Health,
   type HealthSource,
   onAbort,
+  optionNames,
   QuorateError,
   systemRuntime,
 } from '@quorate/runtime';
@@ -25,7 +26,6 @@ import {
   type PgChangesOptions,
   type PgChangeStream,
 } from '@quorate/sql/pg-changes';
-import { UnknownOptions } from '../support/unknown-options.js';
 
 /** A copy that is fed from PostgreSQL: a cache, a search index, another database. */
 export interface PostgresTarget {
@@ -68,7 +68,7 @@ export interface FollowPostgresOptions extends Omit<
 export interface Following extends Promise<void>, HealthSource {
   /** Its condition. While it reads, that includes the state of each table, and the lag. */
   health(): Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagMs'>>;
-  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and ends. Never rejects. */
+  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and ends. Rejects only for invalid options. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
@@ -120,10 +120,8 @@ export function followPostgres({ target, signal, ...options }: FollowPostgresOpt
     }));
   const ignore = onAbort(signal, () => void close());
   return Object.assign(ended.promise.finally(ignore), {
-    close(given?: Parameters<Following['close']>[0]) {
-      if (given !== undefined) new UnknownOptions(runtime, options).report('close', given, { drainMs: true });
-      return close(given);
-    },
+    close: async (given: Parameters<Following['close']>[0] = {}) =>
+      close(optionNames('options', given, { drainMs: true })),
     health() {
       const stream = follower?.stream?.health();
       return { ...stream, ...worstHealth(loop.health(), stream) };

@@ -1,11 +1,10 @@
-import { QuorateError, systemRuntime } from '@quorate/runtime';
+import { optionNames, QuorateError } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
 import type { PgTable } from '@quorate/sql/pg-changes';
 import type { Redis } from 'ioredis';
 import { lua } from '../lua.gen.js';
 import { exactParsers, type RowChange, rowChange, tableName } from './redis-rows.js';
-import { UnknownOptions } from '../support/unknown-options.js';
 
 /** Options of {@link redisTarget}. */
 export interface RedisTargetOptions {
@@ -54,7 +53,7 @@ const EVICTION = {
  * nobody notices. A warning says so.
  */
 export function redisTarget(client: Redis, options: RedisTargetOptions = {}): PostgresTarget {
-  new UnknownOptions(systemRuntime).report('redisTarget', options, { prefix: true, timeoutMs: true });
+  optionNames('options', options, { prefix: true, timeoutMs: true });
   const { prefix = '', timeoutMs } = options;
   const redis = openRedis(client, { timeoutMs });
   const keyOf = (name: string): string => `${prefix}postgres:${name}`;

@@ -3,9 +3,8 @@
  * signals on both nodes.
  *
  * Only for requests that are safe to repeat: whatever a batch does not answer is asked again by itself. So a request that
- * fails, an answer that is too large and a member of a release without batches all end as they would without them.
+ * fails and an answer that is too large both end as they would without batches.
  */
-import { errorCode } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { Peers } from '../history/peers.js';
 import { ANSWER_MS } from './group.js';
@@ -55,11 +54,7 @@ export function batchedChannel(
     if (requests.length > 1) {
       const to = new ByteWriter(bytes);
       for (const { body } of requests) to.bytes(body);
-      try {
-        answers = new ByteReader(await ask(node, batchChannel, to.finish()));
-      } catch (error) {
-        if (errorCode(error) !== 'NO_HANDLER') throw error;
-      }
+      answers = new ByteReader(await ask(node, batchChannel, to.finish()));
     }
     for (const { body, resolve } of requests)
       resolve(answers?.u8() === 1 ? answers.bytes() : ask(node, channel, body));

@@ -2,12 +2,11 @@
  * Reads and changes the copy of a key on any member.
  *
  * Each value fits into a message, but several concurrent ones may not. So the receiver of a large set of versions fetches
- * it in parts. A member of a release without parts gets and sends whole sets.
+ * it in parts.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { identifierOption } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { TransportError } from '@quorate/transport';
 import { decodeVersions, encodeVersions, merged, type Versions } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
 import { batchedChannel } from './batches.js';
@@ -34,9 +33,6 @@ export class Copies<T> {
     private readonly isFilled: (key: string) => boolean,
   ) {
     const { transport } = parts;
-    transport.respond('get', async ({ body }) =>
-      encodeVersions(await this.versionsAt(transport.self, Buffer.from(body).toString())),
-    );
     const taking = (channel: 'merge' | 'move'): ReturnType<typeof batchedChannel> =>
       batchedChannel(transport, channel, async (body) => {
         const from = new ByteReader(body);
@@ -62,12 +58,7 @@ export class Copies<T> {
       if (!evenUnfilled && !this.isFilled(key)) throw unfilled(node);
       return keys.get(key);
     }
-    try {
-      return await this.#fetch(node, evenUnfilled ? ANY_COPY : FILLED_COPY, key);
-    } catch (error) {
-      if (!(error instanceof TransportError && error.code === 'NO_HANDLER')) throw error;
-      return decodeVersions(await transport.request(node, 'get', Buffer.from(key), { timeoutMs: ANSWER_MS }));
-    }
+    return this.#fetch(node, evenUnfilled ? ANY_COPY : FILLED_COPY, key);
   }
 
   /** Resolves when a node has merged the versions with its own, and stored them. */
@@ -149,7 +140,7 @@ export class Copies<T> {
 }
 
 const digestOf = (bytes: Uint8Array): string =>
-  createHash('sha256').update(bytes).digest().subarray(0, DIGEST_BYTES).toString('base64url');
+  hash('sha256', bytes, 'buffer').subarray(0, DIGEST_BYTES).toString('base64url');
 
 function unfilled(node: string): ReplicationError {
   return new ReplicationError('NOT_CAUGHT_UP', `${node} is still copying from the other members`);

@@ -5,7 +5,6 @@
 import { abortable, type Deadline, DeadlineError, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { compareUtf8, isError } from '@quorate/runtime/internal';
-import { requireLevel } from '../history/level.js';
 import { firstKeys } from '../data/pages.js';
 import type { Page } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
@@ -55,7 +54,6 @@ export class KeyLists<T> {
         if (this.#isStranger) continue;
         const own = layout.isFull && !isNewest ? await abortable(this.#own(range, count), signal) : undefined;
         if (own !== undefined) return own;
-        await requireLevel(this.parts, 'a scan that asks other members', signal);
         const pages = await abortable(this.#ask(range, count, isNewest, limit), signal);
         if (pages !== undefined && layout === this.parts.layout) return join(pages, count);
       }
@@ -76,9 +74,7 @@ export class KeyLists<T> {
     const { others } = membership.roster;
     if (log.lineage.origin !== undefined || log.lineage.began !== 'empty' || others.length === 0)
       return false;
-    return others.every(
-      (id) => membership.handshakeOf(id) === undefined && !membership.runsEarlierRelease(id),
-    );
+    return others.every((id) => membership.handshakeOf(id) === undefined);
   }
 
   /** The lists of enough members of each deciding set. Undefined if there may be enough later, because one is being refilled. */

@@ -44,10 +44,7 @@ export function isConnectingTo<T>(
   { membership, transport }: QuorumParts<T>,
   members: readonly string[],
 ): boolean {
-  return members.some(
-    (id) =>
-      id !== transport.self && membership.handshakeOf(id) === undefined && !membership.runsEarlierRelease(id),
-  );
+  return members.some((id) => id !== transport.self && membership.handshakeOf(id) === undefined);
 }
 
 /** Gives members a moment to connect. Returns false if the signal aborts first. */

@@ -159,7 +159,6 @@ export class BackupGroup {
       mode: 'consensus',
       log,
       runtime: this.runtime,
-      transactions: true,
     });
     const close = async (): Promise<void> => {
       for (const part of [node, log, storage, transport]) await part.close();

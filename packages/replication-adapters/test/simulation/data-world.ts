@@ -149,7 +149,7 @@ class World {
         tickMs: 15,
       });
       await transport.start();
-      return replicate({ mode, log, runtime, transactions: true });
+      return replicate({ mode, log, runtime });
     }
     const disk = this.#stores.get(id) ?? memoryStore();
     this.#stores.set(id, disk);
