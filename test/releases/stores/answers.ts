@@ -4,6 +4,9 @@ import { Answers, type Facts, lostFacts } from '../answers/answers.js';
 import { Site } from '../site.js';
 import type { Store } from '../store.js';
 
+/** Answers are promised only to the programs of the last release, so no earlier release has these files. */
+const LAST_FORMAT = 11;
+
 type Calls = (site: Site, answers: Answers) => Promise<void>;
 
 const routes = () => import('../answers/routes.js');
@@ -11,7 +14,7 @@ const commands = () => import('../answers/commands.js');
 const packageCommands = () => import('../answers/package-commands.js');
 const workCommands = () => import('../answers/work-commands.js');
 
-function answersOf(name: string, load: () => Promise<Calls>, since = 3): Store<Facts> {
+function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
   const ask = async (site: Site): Promise<Facts> => {
     const [calls, answers] = [await load(), new Answers(site)];
     await calls(site, answers);
@@ -19,7 +22,7 @@ function answersOf(name: string, load: () => Promise<Calls>, since = 3): Store<F
   };
   return {
     name: `answers-of-${name}`,
-    since,
+    since: LAST_FORMAT,
     goldenOnly: true,
     async write({ options }) {
       // Only the answers are kept, so the calls get a site of their own.
@@ -44,13 +47,13 @@ export const answerStores: Store[] = [
   answersOf('database-commands', async () => (await commands()).databases),
   answersOf('replica-commands', async () => (await commands()).replicas),
   answersOf('log-commands', async () => (await commands()).logs),
-  answersOf('steering-commands', async () => (await commands()).steering, 4),
-  answersOf('inspector-jobs', async () => (await import('../answers/panels.js')).jobs, 4),
-  answersOf('event-commands', async () => (await packageCommands()).eventCommands, 5),
-  answersOf('event-steering-commands', async () => (await packageCommands()).eventSteering, 5),
-  answersOf('broker-and-table-commands', async () => (await packageCommands()).brokersAndTables, 5),
-  answersOf('queue-commands', async () => (await commands()).queues, 6),
-  answersOf('removal-commands', async () => (await workCommands()).removals, 6),
-  answersOf('task-commands', async () => (await workCommands()).tasks, 6),
-  answersOf('job-commands', async () => (await workCommands()).jobs, 6),
+  answersOf('steering-commands', async () => (await commands()).steering),
+  answersOf('inspector-jobs', async () => (await import('../answers/panels.js')).jobs),
+  answersOf('event-commands', async () => (await packageCommands()).eventCommands),
+  answersOf('event-steering-commands', async () => (await packageCommands()).eventSteering),
+  answersOf('broker-and-table-commands', async () => (await packageCommands()).brokersAndTables),
+  answersOf('queue-commands', async () => (await commands()).queues),
+  answersOf('removal-commands', async () => (await workCommands()).removals),
+  answersOf('task-commands', async () => (await workCommands()).tasks),
+  answersOf('job-commands', async () => (await workCommands()).jobs),
 ];
