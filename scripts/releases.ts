@@ -16,10 +16,8 @@ const RELEASES = [
   { format: 11, version: '1.6.0', commit: '980496d3' },
 ];
 
-/** The commit of the version that users have. */
-export const LAST_RELEASE: string = RELEASES.at(-1)?.commit ?? '';
+/** The version that users have. */
+export const LAST_VERSION: string = RELEASES.at(-1)?.version ?? '';
 
-/** Returns the commit of a released version. Any other name is returned as it is, for git to resolve. */
-export function revisionOf(name: string): string {
-  return RELEASES.find(({ version }) => version === name)?.commit ?? name;
-}
+/** The commit of that version. */
+export const LAST_RELEASE: string = RELEASES.at(-1)?.commit ?? '';

@@ -2,9 +2,10 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, describe, expect, it } from 'vitest';
 import { flagsIn } from '../scripts/surface/commands.ts';
 import { incompatibleChanges } from '../scripts/surface/compare.ts';
+import { documentedPart } from '../scripts/surface/documented.ts';
 import { readExports } from '../scripts/surface/extract.ts';
 import type { Surface } from '../scripts/surface/model.ts';
 import { printReport } from '../scripts/surface/report.ts';
@@ -146,4 +147,64 @@ it('a command keeps its flags, and needs no new one', () => {
     'tool run --url: is now required',
     'tool stop: is gone',
   ]);
+});
+
+describe('the part that a manual shows', () => {
+  const source = `
+    export interface Options {
+      size?: number;
+      /** @deprecated */ limit?: number;
+      /** @deprecated */ dedupeKey?: string;
+    }
+    /** @deprecated */ export interface OldOptions { idleMs: number }
+    export declare function open(options: Options | OldOptions): { close(): void };
+    export declare function named(): void;
+    export declare function inExample(): void;
+    export declare function hidden(): void;
+    /** @deprecated */ export declare function namesake(): void;
+    /** @deprecated */ export declare function stillImported(): void;`;
+  const files = {
+    'docs/kit.md': [
+      "```ts\nimport { open, stillImported as old } from '@quorate/kit';\n```",
+      'Nothing is hidden. See `named()`, `namesake`, `limit` and `@quorate/kit/side`, or run `quorate-kit list`.',
+    ].join('\n'),
+    'examples/one/main.ts': "const { inExample } = await import('quorate/kit'); const hidden = 1;",
+  };
+  const commands = {
+    'quorate-kit list': { '--all': {} },
+    'quorate-other list': {},
+  };
+
+  function surfaceOf(text: string): Surface {
+    const folder = join(mkdtempSync(join(root, 'kit-')), 'packages/kit');
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, 'index.ts'), text);
+    const { entries, types } = readExports(root, { kit: join(folder, 'index.ts') });
+    return { entries: { ...entries, 'kit/side': {}, 'kit/other': {} }, types, commands: { kit: commands } };
+  }
+  const whole = surfaceOf(source);
+  const release = documentedPart(whole, files);
+
+  it.each([
+    [/.*function named.*/, '@quorate/kit named: is gone'],
+    [/.*function open.*/, '@quorate/kit open: is gone'],
+    [/.*function inExample.*/, '@quorate/kit inExample: is gone'],
+    [/.*function stillImported.*/, '@quorate/kit stillImported: is gone'],
+    [/size.*/, 'kit#Options.size: is gone'],
+    [/.*dedupeKey.*/, 'kit#Options.dedupeKey: is gone'],
+    [/close\(\): void/, '@quorate/kit open().close: is gone'],
+    [/.*function (hidden|namesake).*|.*limit.*|.*interface OldOptions.*|\| OldOptions/g, undefined],
+  ])('without %s: %s', (removed, change) => {
+    const changes = incompatibleChanges(release, surfaceOf(source.replace(removed, '')));
+    expect(changes).toEqual(change === undefined ? [] : [change]);
+  });
+
+  it('has the import paths, commands and flags that it names', () => {
+    const changesWith = (part: Partial<Surface>) => incompatibleChanges(release, { ...whole, ...part });
+    expect(changesWith({ entries: { kit: whole.entries.kit } })).toEqual(['@quorate/kit/side: is gone']);
+    expect(changesWith({ commands: {} })).toEqual(['quorate-kit list: is gone']);
+    expect(changesWith({ commands: { kit: { 'quorate-kit list': {} } } })).toEqual([
+      'quorate-kit list --all: is gone',
+    ]);
+  });
 });

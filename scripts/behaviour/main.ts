@@ -1,136 +1,77 @@
-// Runs the tests of a release against today's packages; see "Keep old programs working" in docs/internals/releasing.md.
+// Runs the snippets, examples and drills of the last release against today's packages; see "Keep documented programs working" in
+// docs/internals/releasing.md.
 //
-//   npm run check:behaviour                           the latest release's tests of public entry points that have changed or are gone
-//   npm run check:behaviour -- sql outbox             those of some packages, or below some paths
-//   npm run check:behaviour -- --except brokers       all but those of a package, or below a path; it can be repeated
-//   npm run check:behaviour -- --release 1.2.0        those of another release, by its version or commit
-//   npm run check:behaviour -- --workers 2            with fewer files at a time, on a busy machine
-//   npm run check:behaviour -- --list                 runs nothing, and says which files would run, which are left out, and why
-import { execFileSync, spawn } from 'node:child_process';
+//   npm run check:behaviour                      all of them
+//   npm run check:behaviour -- snippets drills   some kinds
+//   npm run check:behaviour -- examples/trip     the files whose paths begin like this
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, globSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
-import { LAST_RELEASE, revisionOf } from '../releases.ts';
-import { differencesOf, emptyPages } from './differences.ts';
-import { selectTests } from './selection.ts';
-import { installToday, lendHistory, unpack } from './tree.ts';
-import {
-  type Excuse,
-  GROUNDS,
-  hasGround,
-  judge,
-  type Outcome,
-  OUTCOMES_FILE,
-  type Verdict,
-} from './verdict.ts';
+import { LAST_RELEASE, LAST_VERSION } from '../releases.ts';
+import { readExceptions } from '../surface/exceptions.ts';
+import { installToday, lendHistory, linkModules, unpack } from './tree.ts';
+import { judge, type Outcome, OUTCOMES_FILE, type Verdict } from './verdict.ts';
+
+/** The release's tests that run what its manual shows. */
+const KINDS = {
+  snippets: 'test/integration/{snippets,tutorial,three-processes,state-machines-page}.test.ts',
+  examples: 'examples/*/test/**/*.test.ts',
+  drills: 'test/procedures/*.test.ts',
+};
 
 const ADVICE = `
-Fix the product. If a test asserted a wrong result, an internal detail, or one side of a decided contradiction between releases,
-list it in api/behaviour.json with that reason.`;
-
-/** This test packs the whole manual, so it needs every page although it names few. */
-const PACKED_MANUAL = 'test/integration/packed-manual.test.ts';
+Fix the product. If users gain from the break, give it a row in docs/upgrading.md, and list the tests under that row in
+api/exceptions.json.`;
 
 const root = join(import.meta.dirname, '../..');
-/** By the commit of each release, the oldest first. */
-const excuses = JSON.parse(readFileSync(join(root, 'api/behaviour.json'), 'utf8')) as Record<
-  string,
-  Excuse[]
->;
-const { values, positionals: names } = parseArgs({
-  allowPositionals: true,
-  options: {
-    release: { type: 'string' },
-    except: { type: 'string', multiple: true, default: [] },
-    list: { type: 'boolean' },
-    workers: { type: 'string' },
-  },
-});
+process.exitCode = await check(process.argv.slice(2));
 
-const tree = mkdtempSync(join(tmpdir(), 'quorate-behaviour-'));
-try {
-  process.exitCode = await check(values.release ?? LAST_RELEASE);
-} finally {
-  rmSync(tree, { recursive: true, force: true });
-}
-
-async function check(release: string): Promise<number> {
-  const commit = commitOf(release);
-  if (commit === undefined)
-    return refuse(`--release takes a released version or a commit of this clone; got "${release}"`);
-  const groundless = Object.values(excuses)
-    .flat()
-    .find((excuse) => !hasGround(excuse));
-  if (groundless !== undefined)
-    return refuse(`An excuse begins with one of "${GROUNDS.join('", "')}"; got "${groundless.reason}"`);
-  unpack(root, commit, tree);
-  const { usable, leftOut } = selectTests(tree);
-  const unknown = [...names, ...values.except].find((name) => !usable.some((file) => isBelow(file, name)));
+async function check(names: readonly string[]): Promise<number> {
+  const { excuses, problems } = readExceptions(root);
+  if (problems.length > 0) return refuse(problems.join('\n'));
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'quorate-behaviour-'));
+  const tree = folder.path;
+  unpack(root, LAST_RELEASE, tree);
+  const filesOf = (name: string): string[] =>
+    Object.entries(KINDS).flatMap(([kind, pattern]) =>
+      globSync(pattern, { cwd: tree }).filter((file) => kind === name || file.startsWith(name)),
+    );
+  const chosen = names.length > 0 ? names : Object.keys(KINDS);
+  const unknown = chosen.find((name) => filesOf(name).length === 0);
   if (unknown !== undefined)
-    return refuse(`${release} has no test of public entry points in "${unknown}"; --list shows its tests`);
-  const isChosen = (file: string): boolean =>
-    (names.length === 0 || names.some((name) => isBelow(file, name))) &&
-    !values.except.some((name) => isBelow(file, name));
-  const { tests: differing, repeatedPages } = differencesOf(tree, root, usable);
-  const chosen = usable.filter(isChosen);
-  const files = chosen.filter((file) => differing.has(file));
-  const others = [...leftOut].filter(([file]) => isChosen(file));
-  console.log(
-    `${chosen.length} test files of ${release} use only public entry points, and ${files.length} of them differ from today's.`,
-  );
-  if (values.list === true) {
-    for (const file of files) console.log(`  ${file} (by ${differing.get(file) ?? file})`);
-    for (const [file, reason] of others) console.log(`  left out: ${file} (${reason})`);
-    return 0;
-  }
-  if (files.length === 0) return 0;
-  if (!files.includes(PACKED_MANUAL)) emptyPages(tree, repeatedPages);
+    return refuse(
+      `Name ${Object.keys(KINDS).join(', ')} or a path of their tests in ${LAST_VERSION}; got "${unknown}"`,
+    );
+  const files = [...new Set(chosen.flatMap(filesOf))];
+
   installToday(root, tree);
+  linkModules(root, tree);
   lendHistory(root, tree);
-  const outcomes = await run(files);
+  const outcomes = await run(tree, files);
   if (outcomes.length === 0) return refuse('The tests did not run to their end.');
-  return report(
-    judge(files, outcomes, Object.entries(excuses).find(([one]) => commit.startsWith(one))?.[1] ?? []),
-  );
-}
-
-function commitOf(release: string): string | undefined {
-  const args = ['rev-parse', '--verify', '--quiet', `${revisionOf(release)}^{commit}`];
-  try {
-    return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim();
-  } catch {
-    return undefined;
-  }
-}
-
-/** Whether a test file belongs to the package, or lies at or below the path. */
-function isBelow(file: string, name: string): boolean {
-  const path = `${name.replace(/^@quorate\//, '').replace(/\/$/, '')}/`;
-  return `${file}/`.startsWith(path) || file.startsWith(`packages/${path}`);
+  return report(judge(files, outcomes, excuses));
 }
 
 /** Runs the files with the release's own configuration of vitest. */
-async function run(files: readonly string[]): Promise<Outcome[]> {
+async function run(tree: string, files: readonly string[]): Promise<Outcome[]> {
   // Servers that run as other users read files of the tree.
   chmodSync(tree, 0o755);
-  // The tier `night` runs every file that is named, but early releases lack it. Without a tier, the other two run.
-  const needsNight = files.some((file) => /^\/\/ @tier night$/m.test(readFileSync(join(tree, file), 'utf8')));
-  const tier = needsNight ? 'night' : undefined;
   const vitest = spawn(
     process.execPath,
     [
       join(root, 'node_modules/vitest/vitest.mjs'),
       ...['run', '--reporter=default', `--reporter=${join(import.meta.dirname, 'reporter.ts')}`],
-      ...(values.workers === undefined ? [] : [`--maxWorkers=${values.workers}`]),
+      // The examples run in real time, and miss their deadlines beside many other files.
+      '--maxWorkers=2',
       ...files,
     ],
-    // With `CI`, a missing server fails its tests.
+    // With `CI`, a missing server fails its tests. The tier `night` runs every file that is named.
     {
       cwd: tree,
       stdio: 'inherit',
-      env: { SEEDS: '2', ...process.env, CI: 'true', TEST_TIER: tier, TEST_RECORDS: undefined },
+      env: { ...process.env, CI: 'true', TEST_TIER: 'night', TEST_RECORDS: undefined },
     },
   );
   // After an interruption, vitest stops its servers first, and the tree is removed afterwards.

@@ -1,4 +1,5 @@
-// Compares the outcomes of a release's tests with the failures that api/behaviour.json excuses.
+// Compares the outcomes of a release's tests with the failures that api/exceptions.json excuses.
+import type { Excuse } from '../surface/exceptions.ts';
 
 /** The file, in the release's tree, to which the reporter writes the outcomes. */
 export const OUTCOMES_FILE = 'outcomes.json';
@@ -10,22 +11,6 @@ export interface Outcome {
   /** The names of the test's suites and its own, joined by ` > `. */
   readonly test: string;
   readonly passed: boolean;
-}
-
-/** Tests that may fail, because no program could rely on what they assert. */
-export interface Excuse {
-  /** One of the {@link GROUNDS}, followed by what the tests asserted. */
-  readonly reason: string;
-  /** By file, the full names of the tests. */
-  readonly tests: Readonly<Record<string, readonly string[]>>;
-}
-
-/** The only grounds on which a test of a release may fail. */
-export const GROUNDS = ['A wrong result: ', 'An internal detail: ', 'A contradiction between releases: '];
-
-/** Whether the excuse names one of the grounds, and says more than that. */
-export function hasGround({ reason }: Excuse): boolean {
-  return GROUNDS.some((ground) => reason.trim().startsWith(ground));
 }
 
 export interface Verdict {
@@ -43,7 +28,7 @@ export function judge(
   excuses: readonly Excuse[],
 ): Verdict {
   const isExcused = ({ file, test }: Outcome): boolean =>
-    excuses.some(({ tests }) => tests[file]?.includes(test));
+    excuses.some(({ tests }) => tests?.[file]?.includes(test));
   const passed = outcomes.filter((one) => one.passed);
   const notRun = files
     .filter((file) => !outcomes.some((one) => one.file === file))

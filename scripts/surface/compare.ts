@@ -6,9 +6,10 @@
 //         lose a member, accept less or require a new member.
 //   named an exported type by itself. It must not lose a member or a literal.
 //
-// Exported values flow out, and each parameter turns the flow around. A sealed type is one that only we make, so it
-// flows out even where the program hands it back. The compiler's assignability cannot do this job: it accepts a removed
-// option, refuses a new error code, and tells any two copies of a class with private members apart.
+// Exported values flow out, and each parameter turns the flow around. A deprecated member may go.
+// A sealed type is one that only we make, so it flows out even where the program hands it back. The compiler's
+// assignability cannot do this job: it accepts a removed option, refuses a new error code, and tells any two copies of
+// a class with private members apart.
 import {
   type Commands,
   type Definition,
@@ -23,7 +24,7 @@ import {
   type Surface,
   type Type,
 } from './model.ts';
-import { printType } from './report.ts';
+import { importPath, printType } from './report.ts';
 
 type Flow = 'in' | 'out' | 'named';
 type Composite = Exclude<Type, string>;
@@ -123,8 +124,9 @@ class Comparison {
   }
 
   entry(entry: string): Finding[] {
+    if (!this.#now.entries[entry]) return [`${importPath(entry)}: is gone`];
     return Object.entries(this.#before.entries[entry] ?? {}).flatMap(([name, before]) => {
-      const path = `@quorate/${entry} ${name}`;
+      const path = `${importPath(entry)} ${name}`;
       const now = this.#now.entries[entry]?.[name];
       if (!now) return [`${path}: is gone`];
       const findings: Finding[] = [];
@@ -210,6 +212,7 @@ class Comparison {
     const findings: Finding[] = [];
     for (const [name, old] of Object.entries(before.members)) {
       const current = Object.hasOwn(now.members, name) ? now.members[name] : undefined;
+      if (!current && old.deprecated) continue;
       const inner = { ...place, path: `${path}.${name}` };
       if (!current || (current.protected && !old.protected)) findings.push(`${inner.path}: is gone`);
       else findings.push(...this.#slots(old, current, inner));
@@ -288,9 +291,9 @@ function closest<T>(
     .reduce((best, next) => (cost(next.findings) < cost(best.findings) ? next : best));
 }
 
-/** The name by which releases and api/exceptions.json know a type. The types of three packages were released in one. */
+/** The name by which the record of a release and api/exceptions.json know a type. */
 function nameOf({ ref }: Reference): string {
-  return labelOf(ref).replace(/^(outbox|brokers|table-sync)#/, 'outbox-and-event-sync#');
+  return labelOf(ref);
 }
 
 function isComposite(type: Type): type is Composite {

@@ -21,7 +21,6 @@ const printer = ts.createPrinter({ removeComments: true });
 export function readExports(
   root: string,
   entries: Readonly<Record<string, string>>,
-  isWanted: (entry: string, name: string) => boolean = () => true,
 ): Pick<Surface, 'entries' | 'types'> {
   const program = createProgram(root, Object.values(entries));
   const checker = program.getTypeChecker();
@@ -32,10 +31,7 @@ export function readExports(
     const module = file && checker.getSymbolAtLocation(file);
     if (!module) throw new Error(`${path} is not a module`);
     read[entry] = Object.fromEntries(
-      checker
-        .getExportsOfModule(module)
-        .filter(({ name }) => isWanted(entry, name))
-        .map((one) => [one.name, reader.export(one)]),
+      checker.getExportsOfModule(module).map((one) => [one.name, reader.export(one)]),
     );
   }
   return { entries: read, types: reader.types };

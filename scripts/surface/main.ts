@@ -1,51 +1,42 @@
 // Guards the public surface; see "Change the public surface" in docs/internals/releasing.md.
 //
-//   npm run generate:api-reports [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
-//   npm run check:api [PACKAGE ...]    writes nothing; a stale report fails too, and so does an option that is on no page
-//   npm run generate:api-reports -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+//   npm run generate:api-reports [-- PACKAGE ...]   writes api/PACKAGE.api.txt, and compares with the last release
+//   npm run check:api [PACKAGE ...]                 writes nothing; a stale report fails too, and so does an option that is on no page
+//   npm run generate:api-reports -- --release       records what the manual of the last release shows, in api/releases/
+import { existsSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { linkModules, unpack } from '../behaviour/tree.ts';
+import { LAST_RELEASE, LAST_VERSION } from '../releases.ts';
 import { readCommands } from './commands.ts';
 import { incompatibleChanges } from './compare.ts';
+import { documentedPart, readUserFiles } from './documented.ts';
+import { readExceptions } from './exceptions.ts';
+import { readExports } from './extract.ts';
 import { sorted, type Surface } from './model.ts';
 import { readManual, undocumentedOptions } from './options.ts';
 import { type Package, publishedPackages } from './packages.ts';
-import {
-  type InternalName,
-  missingChangesets,
-  readGuarded,
-  recordedInternals,
-  usedAcrossPeers,
-} from './peers.ts';
 import { printReport } from './report.ts';
 
-/** api/exceptions.json */
-interface Exceptions {
-  /** Types that only we make, although programs hand them back to us. They may gain required members. */
-  readonly sealed: readonly string[];
-  /** By release: changes that were reviewed, each group with the reason why it stays. */
-  readonly accepted: Readonly<Record<string, readonly { reason: string; changes: readonly string[] }[]>>;
-}
-
 const ADVICE = `
-Keep the old name or form as a @deprecated alias, and make new members optional. If the type is one that only Quorate
-makes, or the change cannot stop a program, say so in api/exceptions.json.`;
+A program that follows the manual of ${LAST_VERSION} must keep working, so keep the name and make new members optional. If only
+Quorate makes the type, list it under "sealed" in api/exceptions.json. If users gain from the break, give it a row in
+docs/upgrading.md, and list the line under that row in api/exceptions.json. Do not add an alias.`;
 
 const root = join(import.meta.dirname, '../..');
 const api = join(root, 'api');
+const recordFile = join(api, 'releases', `${LAST_VERSION}.json`);
 const { values, positionals: names } = parseArgs({
   allowPositionals: true,
   options: {
     check: { type: 'boolean' },
-    release: { type: 'string' },
-    from: { type: 'string' },
+    release: { type: 'boolean' },
   },
 });
 
-const problems = await (values.release === undefined
-  ? guard()
-  : record(values.release, resolve(values.from ?? root)));
+if (values.release) await record();
+const problems = values.release ? [] : await guard();
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length > 0 ? 1 : 0;
 
@@ -55,37 +46,23 @@ async function guard(): Promise<string[]> {
   if (unknown.length > 0)
     return [`no such package: ${unknown.join(', ')}; choose from ${all.map((one) => one.name).join(', ')}`];
   const chosen = all.filter(({ name }) => names.length === 0 || names.includes(name));
-  const releases = readReleases();
-  const used = usedAcrossPeers(root, all);
-  const surface = await readSurface(root, chosen, Object.values(releases).flatMap(recordedInternals));
+  const surface = await readSurface(chosen);
   const found = [
     ...chosen.flatMap(({ name }) => updateReport(name, surface)),
-    ...compareWithReleases(surface, releases),
-    ...missingChangesets(root, used, Object.values(releases)),
+    ...compareWithRelease(surface),
     ...(values.check ? undocumentedOptions(surface, readManual(root, all)) : []),
   ];
   const count = Object.values(surface.entries).flatMap((exports) => Object.keys(exports)).length;
-  if (found.length === 0) console.log(`Surface: ${count} exports, compatible with every release`);
+  if (found.length === 0)
+    console.log(`Surface: ${count} exports, compatible with the manual of ${LAST_VERSION}`);
   return found;
 }
 
-function readReleases(): Record<string, Surface> {
-  return Object.fromEntries(
-    readdirSync(join(api, 'releases')).map((file) => [
-      basename(file, '.json'),
-      JSON.parse(readFileSync(join(api, 'releases', file), 'utf8')) as Surface,
-    ]),
-  );
-}
-
-async function readSurface(
-  checkout: string,
-  packages: readonly Package[],
-  internals: readonly InternalName[],
-): Promise<Surface> {
+async function readSurface(packages: readonly Package[]): Promise<Surface> {
   const commands: Surface['commands'] = {};
   for (const one of packages) commands[one.name] = await readCommands(one);
-  return { ...readGuarded(checkout, packages, internals), commands };
+  const entries = Object.fromEntries(packages.flatMap((one) => Object.entries(one.entries)));
+  return { ...readExports(root, entries), commands };
 }
 
 function updateReport(name: string, surface: Surface): string[] {
@@ -101,36 +78,34 @@ function updateReport(name: string, surface: Surface): string[] {
   return [];
 }
 
-function compareWithReleases(surface: Surface, releases: Record<string, Surface>): string[] {
-  const { sealed, accepted } = JSON.parse(readFileSync(join(api, 'exceptions.json'), 'utf8')) as Exceptions;
+function compareWithRelease(surface: Surface): string[] {
+  const { sealed, excuses, problems: withoutRow } = readExceptions(root);
+  const release = JSON.parse(readFileSync(recordFile, 'utf8')) as Surface;
   const packages = names.length > 0 ? names : undefined;
-  const [breaks, unused]: [string[], string[]] = [[], []];
-  for (const [name, release] of Object.entries(releases)) {
-    const changes = incompatibleChanges(release, surface, { sealed, packages });
-    const reviewed = accepted[name]?.flatMap((group) => group.changes) ?? [];
-    for (const change of changes) if (!reviewed.includes(change)) breaks.push(`breaks ${name}: ${change}`);
-    for (const change of packages ? [] : reviewed)
-      if (!changes.includes(change))
-        unused.push(`api/exceptions.json accepts a change since ${name} that is none: ${change}`);
-  }
-  return [...unused, ...breaks, ...(breaks.length > 0 ? [ADVICE] : [])];
+  const changes = new Set(incompatibleChanges(release, surface, { sealed, packages }));
+  const excused = new Set(excuses.flatMap((excuse) => excuse.changes ?? []));
+  const breaks = [...changes.difference(excused)];
+  const needless = packages ? [] : [...excused.difference(changes)];
+  return [
+    ...withoutRow,
+    ...needless.map((change) => `api/exceptions.json excuses a change that is none: ${change}`),
+    ...breaks.map((change) => `breaks ${LAST_VERSION}: ${change}`),
+    ...(breaks.length > 0 ? [ADVICE] : []),
+  ];
 }
 
-async function record(name: string, checkout: string): Promise<string[]> {
-  const file = join(api, 'releases', `${name}.json`);
-  if (existsSync(file)) return [`api/releases/${name}.json exists, and a release never changes`];
-  const packages = publishedPackages(checkout);
-  writeRecord(file, await readSurface(checkout, packages, usedAcrossPeers(checkout, packages)));
-  return [];
-}
-
-function writeRecord(file: string, surface: Surface): void {
+/** Reads the release from git with today's compiler and libraries, so that their changes are not taken for ours. */
+async function record(): Promise<void> {
+  using tree = mkdtempDisposableSync(join(tmpdir(), 'quorate-surface-'));
+  unpack(root, LAST_RELEASE, tree.path);
+  const files = readUserFiles(tree.path);
+  linkModules(root, tree.path);
+  const surface = documentedPart(await readSurface(publishedPackages(tree.path)), files);
   const parts = (['entries', 'types', 'commands'] as const).map((part) => {
     const lines = sorted<unknown>(surface[part]).map(
       ([key, value]) => `${JSON.stringify(key)}:${JSON.stringify(value)}`,
     );
     return `"${part}":{\n${lines.join(',\n')}\n}`;
   });
-  mkdirSync(dirname(file), { recursive: true });
-  writeFileSync(file, `{${parts.join(',\n')}}\n`);
+  writeFileSync(recordFile, `{${parts.join(',\n')}}\n`);
 }

@@ -1,4 +1,4 @@
-// The public surface as plain data. Reports are printed from it, and each release keeps its own in api/releases/.
+// The public surface as plain data. Reports are printed from it, and api/releases/ keeps the documented part of the last release's.
 
 /** A type. Primitives and literals are their own text, such as `number` and `"queued"`. */
 export type Type = string | Union | Reference | Foreign | Parameter | Computed | Shape;
@@ -105,11 +105,6 @@ export interface Surface {
 /** The package of an entry or of a named type. */
 export function packageOf(key: string): string {
   return key.replace(/[/#].*/, '');
-}
-
-/** Whether an import path is one that only our own packages use. */
-export function isInternal(entry: string): boolean {
-  return /\/internal(\/|$)/.test(entry);
 }
 
 /** A named type's key without the number that keeps namesakes in one package apart. */

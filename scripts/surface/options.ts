@@ -3,7 +3,6 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   DECLARED_IN,
-  isInternal,
   labelOf,
   packageOf,
   type Reference,
@@ -89,7 +88,7 @@ function wordsInCode(pages: readonly string[]): Set<string> {
 function publicOptions({ entries, types }: Exports): Option[] {
   const found: Option[] = [];
   const seen = new Set<string>();
-  for (const [entry, exports] of sorted(entries).filter(([path]) => !isInternal(path)))
+  for (const [entry, exports] of sorted(entries))
     for (const [name, { value, deprecated }] of sorted(exports))
       if (value !== undefined && !deprecated) visit(value, 'ours', packageOf(entry), name);
   return found;

@@ -3,7 +3,6 @@ import {
   type Definition,
   type Export,
   type Generic,
-  isInternal,
   labelOf,
   type Member,
   packageOf,
@@ -19,9 +18,7 @@ export function printReport(name: string, surface: Surface): string {
   const lines = [
     `// The public surface of ${importPath(name)}. Written by \`npm run generate:api-reports\`.`,
   ];
-  const entries = sorted(surface.entries).filter(
-    ([entry]) => packageOf(entry) === name && !isInternal(entry),
-  );
+  const entries = sorted(surface.entries).filter(([entry]) => packageOf(entry) === name);
   const printed = new Set<string>();
   for (const [entry, exports] of entries) {
     lines.push('', `// ---- ${importPath(entry)}`);
@@ -54,7 +51,7 @@ export function printReport(name: string, surface: Surface): string {
 }
 
 /** The keys of the named types that the entries use, directly or through others. */
-function reachable(entries: unknown, { types }: Surface): Set<string> {
+export function reachable(entries: unknown, { types }: Surface): Set<string> {
   const keysIn = (data: unknown): string[] =>
     JSON.stringify(data).match(/(?<="(?:ref|type)":")[\w-]*#[^"]+/g) ?? [];
   const keys = new Set(keysIn(entries));
@@ -151,6 +148,7 @@ function printGenerics(generics: readonly Generic[] | undefined): string {
 }
 
 /** The package `quorate` alone has no scope. */
-function importPath(entry: string): string {
+/** The name by which programs import an entry such as `sql/pg`. */
+export function importPath(entry: string): string {
   return /^quorate(\/|$)/.test(entry) ? entry : `@quorate/${entry}`;
 }

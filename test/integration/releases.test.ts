@@ -3,6 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, test } from 'vitest';
+import { LAST_VERSION } from '../../scripts/releases.ts';
 import type { Surface } from '../../scripts/surface/model.ts';
 import type { Facts } from '../releases/answers/answers.js';
 import { GOLDEN, loadSaved, read, releases, storesOf, write } from '../releases/golden.js';
@@ -28,7 +29,7 @@ describe.each(releases())('data of release %s', (release) => {
   });
 });
 
-test('every command that a release offered with --json has a golden answer', () => {
+test('every command that the last release offered with --json has a golden answer', () => {
   // These run until they are interrupted.
   const endless = ['quorate inspect', 'quorate-config watch', 'quorate-naming watch'];
   const calls = releases().flatMap((release) =>
@@ -36,11 +37,8 @@ test('every command that a release offered with --json has a golden answer', () 
       .filter(({ name }) => name.startsWith('answers-of-'))
       .flatMap((store) => Object.keys(loadSaved(join(GOLDEN, release), store).note as Facts)),
   );
-  const surfaces = join(import.meta.dirname, '../../api/releases');
-  const missing = readdirSync(surfaces)
-    .flatMap((file) =>
-      Object.values((JSON.parse(readFileSync(join(surfaces, file), 'utf8')) as Surface).commands),
-    )
+  const record = join(import.meta.dirname, `../../api/releases/${LAST_VERSION}.json`);
+  const missing = Object.values((JSON.parse(readFileSync(record, 'utf8')) as Surface).commands)
     .flatMap((commands) => Object.keys(commands).filter((name) => commands[name]?.['--json'] !== undefined))
     .filter((name) => !endless.includes(name) && !calls.some((call) => call.startsWith(`${name} `)));
   expect(missing).toEqual([]);

@@ -29,10 +29,9 @@ const INSTALLS = {
 const ON_SERVERS = {
   examples: 'TEST_TIER=night npm test -- --maxWorkers=2 examples/',
   'statement-texts': 'npm test -- test/integration/statement-texts.test.ts',
-  behaviour:
-    'npm run check:behaviour -- --workers 2 examples brokers test/integration/snippets.test.ts test/integration/statement-texts.test.ts',
-  'behaviour/drills':
-    'npm run check:behaviour -- --workers 2 test/procedures packages/table-sync/test/integration/mysql-source-outages.test.ts',
+  'behaviour/snippets': 'npm run check:behaviour -- snippets',
+  'behaviour/examples': 'npm run check:behaviour -- examples',
+  'behaviour/drills': 'npm run check:behaviour -- drills',
   'kafka/tests': 'npm run test:kafka',
   'installs/examples': 'npm run test:installs -- examples',
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
@@ -45,10 +44,6 @@ const ON_SERVERS = {
 
 /** Checks that neither CI nor the night runs. */
 const ONLY_FOR_A_RELEASE = {
-  'behaviour-1.1.0': 'npm run check:behaviour -- --workers 2 --release 1.1.0',
-  'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release 1.2.0',
-  'behaviour-1.3.0': 'npm run check:behaviour -- --workers 2 --release 1.3.0',
-  'behaviour-1.4.0': 'npm run check:behaviour -- --workers 2 --release 1.4.0',
   'installs/readme': 'npm run test:installs -- readme',
   'installs/versions': 'npm run test:installs -- versions',
   'installs/orms': 'npm run test:installs -- orms',
