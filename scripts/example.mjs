@@ -10,7 +10,7 @@ import { installedLink, manualLink } from './docs/packed-manual.mjs';
 import { relinked } from './docs/relink.mjs';
 import { examples, folderOf, isOurs, manifestOf, root, shellWord } from './packed.mjs';
 
-const TOOLS = ['@types/node', 'tsx', 'typescript'];
+const TOOLS = ['@types/node', 'typescript'];
 
 const [name, folder, ...more] = process.argv.slice(2);
 const usage = `Usage: npm run example -- NAME FOLDER\nThe examples are ${examples().join(', ')}.`;
@@ -50,12 +50,12 @@ async function packDependencies() {
 
 function manifest() {
   const workspace = readJson(root, 'package.json');
-  // In the workspace, `start` runs the demo and `app` the application.
+  // In the workspace, `start` runs the demo and `app` the application. Only there must a loader compile our packages' sources.
   const scripts = Object.entries(example.scripts)
     .filter(([, command]) => command.includes(' src/'))
     .map(([script, command]) => [
       script === 'app' ? 'start' : script,
-      command.replace('--conditions=@quorate/source ', ''),
+      command.replace('--conditions=@quorate/source --import tsx ', ''),
     ]);
   return {
     name,
@@ -65,7 +65,7 @@ function manifest() {
     scripts: withPrisma({ ...Object.fromEntries(scripts), check: 'tsc' }),
     dependencies: { ...tarballs, ...pick(example.dependencies, (one) => !isOurs(one)) },
     devDependencies: {
-      ...pick(example.devDependencies ?? {}, (one) => one.startsWith('@types/')),
+      ...pick(example.devDependencies ?? {}, (one) => one.startsWith('@types/') || one === 'tsx'),
       ...pick(workspace.devDependencies, (one) => TOOLS.includes(one)),
       prisma: example.dependencies['@prisma/client'],
     },
@@ -86,7 +86,13 @@ function withPrisma(scripts) {
 function tsconfig() {
   const [base, own] = [readJson(root, 'tsconfig.base.json'), readJson(from, 'tsconfig.json')];
   return {
-    compilerOptions: { ...base.compilerOptions, ...own.compilerOptions, customConditions: undefined },
+    compilerOptions: {
+      ...base.compilerOptions,
+      // The compiler refuses what Node cannot run. NestJS injects through parameter properties, so an example may switch this off.
+      erasableSyntaxOnly: true,
+      ...own.compilerOptions,
+      customConditions: undefined,
+    },
     include: ['src'],
   };
 }

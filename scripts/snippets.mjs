@@ -1,5 +1,6 @@
 // The TypeScript snippets of a Markdown file, as programs. A block fenced as ```ts runs as printed; one fenced as
 // ```ts no-run is a signature or a fragment.
+import { stripTypeScriptTypes } from 'node:module';
 import { claimPorts, freshDatabase, isolated, service } from '@quorate/testing';
 import ts from 'typescript';
 
@@ -25,11 +26,17 @@ export function snippetsOf(markdown) {
   return found;
 }
 
-/** A snippet as an ES module: without types, otherwise as printed. */
+/** Whether a program has decorators, which Node cannot run. */
+export function hasDecorators(code) {
+  return /^\s*@[A-Z]\w*\(/m.test(code);
+}
+
+/** A snippet as an ES module: without types, otherwise as printed. Node strips them, and throws if it could not run the snippet. */
 export function toModule(code) {
+  if (!hasDecorators(code)) return stripTypeScriptTypes(code);
   return ts.transpileModule(code, {
     compilerOptions: {
-      target: ts.ScriptTarget.ES2022,
+      target: ts.ScriptTarget.ESNext,
       module: ts.ModuleKind.ESNext,
       verbatimModuleSyntax: true,
       experimentalDecorators: true,

@@ -1,10 +1,12 @@
 // The `src` of an example must work outside the repository. `npm run test:installs -- examples` runs each one there.
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { stripTypeScriptTypes } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { installedLink, writePages } from '../scripts/docs/packed-manual.mjs';
+import { hasDecorators } from '../scripts/snippets.mjs';
 
 const root = join(import.meta.dirname, '..');
 const read = (...path: string[]) => readFileSync(join(root, ...path), 'utf8');
@@ -29,6 +31,17 @@ it.each(examples)('the application of %s imports only its own files and publishe
         expect(relative(src, join(src, dirname(file), path)), file).not.toMatch(/^\.\./);
       else expect(Object.keys(dependencies), file).toContain(/^(@[^/]+\/)?[^/]+/.exec(path)?.[0]);
     }
+  }
+});
+
+// A copy's tsconfig has `erasableSyntaxOnly`. Here that option would also judge the sources of our packages.
+it.each(examples)('Node itself can load each file of %s that has no decorators', (name) => {
+  for (const file of globSync(`examples/${name}/{src,demo}/**/*.ts`, { cwd: root })) {
+    const code = read(file);
+    if (!hasDecorators(code)) expect(() => stripTypeScriptTypes(code), file).not.toThrow();
+    const withoutComments = code.replaceAll(/^ *\* .*/gm, '');
+    for (const [path] of withoutComments.matchAll(/(?<=(?:from |import[ (])['"])\.[^'"]+/g))
+      expect(existsSync(join(root, dirname(file), path)), `${file} imports ${path}`).toBe(true);
   }
 });
 

@@ -1,6 +1,6 @@
 // Checks the books once the killed workers have no connection left.
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { type Bank, type BankUrls, moneyIn, TOTAL } from '../src/bank.js';
+import { type Bank, type BankUrls, moneyIn, TOTAL } from '../src/bank.ts';
 
 /** Creates a user for the workers, so that their connections can be told from others. Returns its addresses. */
 export async function createWorkerUser({ postgres, mysql }: Bank, urls: BankUrls): Promise<BankUrls> {

@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled, isolated, TWO_PHASE } from '@quorate/testing';
-import { type Bank, type BankUrls, createBank, moneyIn, openBank, TOTAL } from '../src/bank.js';
-import type { Place } from '../src/place.js';
-import { protocols, type Transfers } from '../src/protocol.js';
-import { audit, createWorkerUser, workersDisconnected } from './audit.js';
-import type { WorkerTask } from './worker.js';
+import { type Bank, type BankUrls, createBank, moneyIn, openBank, TOTAL } from '../src/bank.ts';
+import type { Place } from '../src/place.ts';
+import { protocols, type Transfers } from '../src/protocol.ts';
+import { audit, createWorkerUser, workersDisconnected } from './audit.ts';
+import type { WorkerTask } from './worker.ts';
 
 const WORKERS = 3;
 const USAGE = `npm start -w @quorate/example-bank-transfer -- --protocol ${Object.keys(protocols).join('|')} [--rounds 4] [--seconds 3]`;

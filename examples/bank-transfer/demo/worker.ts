@@ -1,9 +1,9 @@
 // A process that moves money back and forth until it is killed.
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { endWithParent } from '@quorate/testing/child';
-import { type BankUrls, openBank } from '../src/bank.js';
-import type { Place } from '../src/place.js';
-import { protocols } from '../src/protocol.js';
+import { type BankUrls, openBank } from '../src/bank.ts';
+import type { Place } from '../src/place.ts';
+import { protocols } from '../src/protocol.ts';
 
 /** The first argument of the process, as JSON. */
 export interface WorkerTask {

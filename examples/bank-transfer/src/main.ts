@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { integerOption, randomId, systemRuntime } from '@quorate/runtime';
-import { createBank, moneyIn, openBank, TOTAL } from './bank.js';
-import { protocols } from './protocol.js';
+import { createBank, moneyIn, openBank, TOTAL } from './bank.ts';
+import { protocols } from './protocol.ts';
 
 const { values } = parseArgs({
   options: { protocol: { type: 'string', default: 'saga' }, amount: { type: 'string', default: '25' } },

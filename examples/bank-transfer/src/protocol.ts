@@ -1,12 +1,12 @@
-import type { Bank } from './bank.js';
-import type { Place } from './place.js';
-import { choreography } from './protocols/choreography.js';
-import { message } from './protocols/message.js';
-import { orderedLog } from './protocols/ordered-log.js';
-import { saga } from './protocols/saga.js';
-import { tcc } from './protocols/tcc.js';
-import { threePhaseCommit } from './protocols/three-phase-commit.js';
-import { twoPhaseCommit } from './protocols/two-phase-commit.js';
+import type { Bank } from './bank.ts';
+import type { Place } from './place.ts';
+import { choreography } from './protocols/choreography.ts';
+import { message } from './protocols/message.ts';
+import { orderedLog } from './protocols/ordered-log.ts';
+import { saga } from './protocols/saga.ts';
+import { tcc } from './protocols/tcc.ts';
+import { threePhaseCommit } from './protocols/three-phase-commit.ts';
+import { twoPhaseCommit } from './protocols/two-phase-commit.ts';
 
 /** A way to move money between the two databases. */
 export interface Transfers {

@@ -1,5 +1,5 @@
 // A table of what each service knows at this moment.
-import type { Service } from '../src/service.js';
+import type { Service } from '../src/service.ts';
 
 const HEADS = ['service', 'version', 'limit', 'greeting (strong)', 'notice (weak)', 'finds', 'last heard'];
 

@@ -7,8 +7,8 @@ import { parseArgs } from 'node:util';
 import type { PublishOptions } from '@quorate/config-and-naming';
 import { errorCode, retry, sleep, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork } from '@quorate/transport';
-import { dashboard } from './dashboard.js';
-import { type Service, startService } from '../src/service.js';
+import { dashboard } from './dashboard.ts';
+import { type Service, startService } from '../src/service.ts';
 
 const MEMBERS = ['a', 'b', 'c'];
 const LIMIT_MS = 60_000;

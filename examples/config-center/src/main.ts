@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork } from '@quorate/transport';
-import { type Service, startService } from './service.js';
+import { type Service, startService } from './service.ts';
 
 const greeting = process.argv[2] ?? 'Good morning';
 const directory = await mkdtemp(join(tmpdir(), 'config-center-'));

@@ -2,9 +2,9 @@
 import { systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
-import { startCatalogue } from '../src/catalogue.js';
-import { PRODUCTS } from '../src/product.js';
-import { serviceArguments } from './service.js';
+import { startCatalogue } from '../src/catalogue.ts';
+import { PRODUCTS } from '../src/product.ts';
+import { serviceArguments } from './service.ts';
 
 const { broker, changes, database } = await serviceArguments();
 const db = pgDatabase(new pg.Pool({ connectionString: database, max: 12 }));

@@ -7,9 +7,9 @@ import { randomId, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { compiled, freshDatabase, isolated, service, type ServiceName, startKafka } from '@quorate/testing';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
-import { PRODUCTS } from '../src/product.js';
-import { servers } from './servers.js';
-import type { ServiceArguments } from './service.js';
+import { PRODUCTS } from '../src/product.ts';
+import { servers } from './servers.ts';
+import type { ServiceArguments } from './service.ts';
 
 const { values } = parseArgs({
   options: {

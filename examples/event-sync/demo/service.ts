@@ -1,6 +1,6 @@
 import { awsSettings } from '@quorate/testing/aws';
 import { endWithParent } from '@quorate/testing/child';
-import { brokers, openSqs } from '../src/brokers.js';
+import { brokers, openSqs } from '../src/brokers.ts';
 
 /** The orders that `main.ts` gives a service. */
 export interface ServiceArguments {

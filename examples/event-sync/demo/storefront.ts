@@ -1,8 +1,8 @@
 // A process with a storefront. For the audit, it counts the events that took effect, and those that came out of order.
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { createPool } from 'mysql2/promise';
-import { saveProduct, startStorefront } from '../src/storefront.js';
-import { serviceArguments } from './service.js';
+import { saveProduct, startStorefront } from '../src/storefront.ts';
+import { serviceArguments } from './service.ts';
 
 const { broker, database, run } = await serviceArguments();
 const db = mysqlDatabase(createPool({ uri: database, connectionLimit: 8 }));

@@ -13,8 +13,8 @@ import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import pg from 'pg';
-import { kafkaClient } from './kafka-client.js';
-import type { ProductEvents } from './product.js';
+import { kafkaClient } from './kafka-client.ts';
+import type { ProductEvents } from './product.ts';
 
 export type Change = ProductEvents['product.changed'];
 

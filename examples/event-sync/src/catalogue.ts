@@ -1,8 +1,8 @@
 // The service that owns the products. It changes them in PostgreSQL, and an event commits with each change.
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate, type SqlDatabase } from '@quorate/sql';
-import type { Change, Connection } from './brokers.js';
-import type { ProductEvents } from './product.js';
+import type { Change, Connection } from './brokers.ts';
+import type { ProductEvents } from './product.ts';
 
 interface Catalogue {
   setPrice(id: number, cents: number): Promise<void>;

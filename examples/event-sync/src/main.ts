@@ -6,9 +6,9 @@ import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { brokers } from './brokers.js';
-import { startCatalogue } from './catalogue.js';
-import { startStorefront } from './storefront.js';
+import { brokers } from './brokers.ts';
+import { startCatalogue } from './catalogue.ts';
+import { startStorefront } from './storefront.ts';
 
 const { broker: name } = parseArgs({ options: { broker: { type: 'string', default: 'postgres' } } }).values;
 const choice = brokers[name] ?? refuse(`--broker is one of ${Object.keys(brokers).join(', ')}, not ${name}`);

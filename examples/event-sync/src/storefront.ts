@@ -2,7 +2,7 @@
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
-import type { Change, Connection, ProductMessage } from './brokers.js';
+import type { Change, Connection, ProductMessage } from './brokers.ts';
 
 export async function saveProduct(tx: SqlTransaction, { id, name, cents, version }: Change): Promise<void> {
   await tx.query(

@@ -5,17 +5,17 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { Pool } from 'pg';
 import { choiceOption } from 'quorate/runtime';
-import { config } from './config.js';
+import { config } from './config.ts';
 
 const SERVICES = {
-  nestjs: { needs: { DATABASE_URL: 'PostgreSQL' }, start: () => import('./nestjs/with-quorate/main.js') },
+  nestjs: { needs: { DATABASE_URL: 'PostgreSQL' }, start: () => import('./nestjs/with-quorate/main.ts') },
   fastify: {
     needs: { DATABASE_URL: 'PostgreSQL', REDIS_URL: 'Redis' },
-    start: () => import('./fastify/with-quorate/server.js'),
+    start: () => import('./fastify/with-quorate/server.ts'),
   },
   express: {
     needs: { MONGO_URL: 'a replica set of MongoDB' },
-    start: () => import('./express/with-quorate/server.js'),
+    start: () => import('./express/with-quorate/server.ts'),
   },
 };
 

@@ -1,4 +1,4 @@
-import { config } from './config.js';
+import { config } from './config.ts';
 
 async function post(path: string, body: object): Promise<void> {
   const response = await fetch(new URL(path, config.providerUrl), {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { compiled, freePorts, freshDatabase } from '@quorate/testing';
 import { Pool } from 'pg';
 import { randomId, retry, systemRuntime } from 'quorate/runtime';
-import { TABLES } from '../src/tables.js';
+import { TABLES } from '../src/tables.ts';
 
 await using database = await freshDatabase('postgres');
 const pool = new Pool({ connectionString: database.url });

@@ -4,7 +4,7 @@ import { Pool } from 'pg';
 import { migrate } from 'quorate/sql';
 import { pgDatabase } from 'quorate/sql/pg';
 import { pgliteDatabase } from 'quorate/sql/pglite';
-import { TABLES } from './tables.js';
+import { TABLES } from './tables.ts';
 
 const connectionString = process.env['DATABASE_URL'];
 

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import express from 'express';
 import { quorate, QuorateError } from 'quorate';
 import type { Dialect, SqlTransaction } from 'quorate/sql';
-import { db } from './database.js';
-import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+import { db } from './database.ts';
+import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.ts';
 
 const q = await quorate({ db, schema: 'quorate', start: false, redact });
 const queues = [metadata, thumbnail, transcode, mail];

@@ -10,8 +10,8 @@ import {
 } from 'quorate';
 import { sleep, systemRuntime } from 'quorate/runtime';
 import type { SqlTransaction } from 'quorate/sql';
-import { db } from './database.js';
-import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+import { db } from './database.ts';
+import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.ts';
 
 /** Release 1 cannot read HEIC. */
 const release = Number(process.env['RELEASE'] ?? 2);

@@ -1,5 +1,5 @@
-import { ARTICLES, type Mode, type Stock, STOCK } from '../src/stock.js';
-import { reservationKey } from '../src/reservations.js';
+import { ARTICLES, type Mode, type Stock, STOCK } from '../src/stock.ts';
+import { reservationKey } from '../src/reservations.ts';
 
 /** The services' reports while they ran, and their stock at the end. */
 export interface Books {

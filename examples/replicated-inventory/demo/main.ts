@@ -2,7 +2,7 @@
 // were told. Exits with 1 if it does not.
 import { parseArgs } from 'node:util';
 import { choiceOption, describeError, numberOption } from '@quorate/runtime';
-import { MODES, SERVICES } from '../src/stock.js';
+import { MODES, SERVICES } from '../src/stock.ts';
 
 const USAGE = `Three services sell from one stock while they are killed and cut off.
 
@@ -16,7 +16,7 @@ const flags = readFlags();
 // Loaded only now, so that a wrong flag is answered at once.
 const [{ startPostgres }, { runDemo }] = await Promise.all([
   import('@quorate/testing'),
-  import('./story.js'),
+  import('./story.ts'),
 ]);
 const databaseOf = (service: string): string => service.replace('-', '_');
 const server = await startPostgres({ databases: SERVICES.map(databaseOf) });

@@ -1,5 +1,5 @@
 // The messages between the demo and the processes of the services.
-import type { LogTask, Settings, Status, Stock } from '../src/stock.js';
+import type { LogTask, Settings, Status, Stock } from '../src/stock.ts';
 
 /** The first message to a process. */
 export interface Start extends Settings {

@@ -7,10 +7,10 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
 import { Pool } from 'pg';
-import { ARTICLES, BASKET_MS, CALL, CUSTOMERS, ORDER_MS, SERVICES, type Stock } from '../src/stock.js';
-import type { Command, Report, Start, Task } from './protocol.js';
-import { listReservations, release, reserve } from '../src/reservations.js';
-import { openShelves } from '../src/shelves.js';
+import { ARTICLES, BASKET_MS, CALL, CUSTOMERS, ORDER_MS, SERVICES, type Stock } from '../src/stock.ts';
+import type { Command, Report, Start, Task } from './protocol.ts';
+import { listReservations, release, reserve } from '../src/reservations.ts';
+import { openShelves } from '../src/shelves.ts';
 
 const [settings] = (await once(process, 'message')) as [Start];
 const { self, clusterId, secret } = settings;

@@ -2,8 +2,8 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { type Deferred, deferred, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
-import { type LogTask, type Mode, SERVICES, type Status, type Stock } from '../src/stock.js';
-import type { Command, Report, Start, Task } from './protocol.js';
+import { type LogTask, type Mode, SERVICES, type Status, type Stock } from '../src/stock.ts';
+import type { Command, Report, Start, Task } from './protocol.ts';
 
 /** Only ends a demo that hangs: no step depends on it. */
 const PATIENCE_MS = 120_000;
@@ -36,12 +36,15 @@ export class Shop implements AsyncDisposable {
   #taskEnd: { readonly failure?: string } | undefined;
   #failure: Error | undefined;
   readonly #group = { clusterId: randomId(systemRuntime), secret: randomId(systemRuntime) };
+  private readonly databases: Readonly<Record<string, string>>;
+  private readonly mode: Mode;
+  private readonly folder: string;
 
-  constructor(
-    private readonly databases: Readonly<Record<string, string>>,
-    private readonly mode: Mode,
-    private readonly folder: string,
-  ) {}
+  constructor(databases: Readonly<Record<string, string>>, mode: Mode, folder: string) {
+    this.databases = databases;
+    this.mode = mode;
+    this.folder = folder;
+  }
 
   get members(): readonly string[] {
     return this.#members;

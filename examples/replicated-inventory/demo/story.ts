@@ -9,9 +9,9 @@ import { sqlStore } from '@quorate/replication-adapters/sql';
 import type { SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { Pool } from 'pg';
-import { audit } from './audit.js';
-import { CUSTOMERS, type Mode, type Stock } from '../src/stock.js';
-import { Shop } from './shop.js';
+import { audit } from './audit.ts';
+import { CUSTOMERS, type Mode, type Stock } from '../src/stock.ts';
+import { Shop } from './shop.ts';
 
 /** The options of one run of the demo. */
 export interface DemoOptions {

@@ -9,9 +9,9 @@ import { choiceOption, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { Pool } from 'pg';
-import { reserve } from './reservations.js';
-import { openShelves } from './shelves.js';
-import { MODES, ORDER_MS, SERVICES } from './stock.js';
+import { reserve } from './reservations.ts';
+import { openShelves } from './shelves.ts';
+import { MODES, ORDER_MS, SERVICES } from './stock.ts';
 
 const { values } = parseArgs({ options: { mode: { type: 'string', default: 'sync' } } });
 const mode = choiceOption('--mode', values.mode, MODES);

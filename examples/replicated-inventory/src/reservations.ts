@@ -1,7 +1,7 @@
 // Reservations are keys that expire. They work alike in every mode.
 import type { Replicated, WriteResult } from '@quorate/replication-adapters';
 import { systemRuntime } from '@quorate/runtime';
-import { CALL, ORDER_MS, type Stock } from './stock.js';
+import { CALL, ORDER_MS, type Stock } from './stock.ts';
 
 const PREFIX = 'reserved/';
 

@@ -32,8 +32,8 @@ import {
   type Status,
   type Stock,
   STOCK,
-} from './stock.js';
-import { orderOf, release, reservationKey } from './reservations.js';
+} from './stock.ts';
+import { orderOf, release, reservationKey } from './reservations.ts';
 
 const NEW: Article = { left: STOCK, orders: [] };
 

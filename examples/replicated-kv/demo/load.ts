@@ -1,6 +1,6 @@
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { History, type MapInput, mapModel, type RegisterOutput } from '@quorate/simulator';
-import { call, CallError } from '../src/cluster/http.js';
+import { call, CallError } from '../src/cluster/http.ts';
 
 /** The outcomes of the operations. */
 export interface LoadCounts {
@@ -27,10 +27,13 @@ export class Load {
   /** The successful write that began last. */
   lastWrite = { beganMs: 0, endedMs: 0 };
   #values = 0;
-  constructor(
-    readonly urls: readonly string[],
-    readonly seed: number,
-  ) {}
+  readonly urls: readonly string[];
+  readonly seed: number;
+
+  constructor(urls: readonly string[], seed: number) {
+    this.urls = urls;
+    this.seed = seed;
+  }
 
   /** Runs `clients` of them until the signal aborts. Resolves when each of them has its last answer. */
   async run(clients: number, signal: AbortSignal): Promise<void> {

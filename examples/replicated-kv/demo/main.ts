@@ -1,8 +1,8 @@
 import { parseArgs } from 'node:util';
 import { systemRuntime } from '@quorate/runtime';
-import { runDemo } from './run.js';
-import { CORE_NAMES, isCoreName } from '../src/node/cores.js';
-import { isLinkName, LINK_NAMES } from '../src/node/links.js';
+import { runDemo } from './run.ts';
+import { CORE_NAMES, isCoreName } from '../src/node/cores.ts';
+import { isLinkName, LINK_NAMES } from '../src/node/links.ts';
 
 const USAGE = `Three nodes of a key-value store under load, whose leader is killed with SIGKILL again and again.
 

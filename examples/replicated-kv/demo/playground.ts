@@ -5,10 +5,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { leaderOf } from '../src/cluster/http.js';
-import { Cluster } from './processes.js';
-import { watchLeader } from '../src/cluster/view.js';
-import { CORE_NAMES, isCoreName } from '../src/node/cores.js';
+import { leaderOf } from '../src/cluster/http.ts';
+import { Cluster } from './processes.ts';
+import { watchLeader } from '../src/cluster/view.ts';
+import { CORE_NAMES, isCoreName } from '../src/node/cores.ts';
 
 const { core, data } = parseArgs({
   options: { core: { type: 'string', default: 'raft' }, data: { type: 'string' } },

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled, service } from '@quorate/testing';
-import type { CoreName } from '../src/node/cores.js';
-import { type LinkName, needsBroker } from '../src/node/links.js';
+import type { CoreName } from '../src/node/cores.ts';
+import { type LinkName, needsBroker } from '../src/node/links.ts';
 
 const READY_WITHIN_MS = 60_000;
 const STOP_WITHIN_MS = 6_000;
@@ -38,16 +38,27 @@ export class Cluster implements AsyncDisposable {
   readonly #secret = randomId(systemRuntime);
   /** Called when something happens to a process. */
   onEvent: (event: ProcessEvent) => void = () => {};
+  readonly directory: string;
+  readonly core: CoreName;
+  /** The flags that say how the nodes talk to each other. */
+  private readonly linkFlags: readonly string[];
+  /** The HTTP address of each node. */
+  readonly urls: ReadonlyMap<string, string>;
+  private readonly addresses: ReadonlyMap<string, string>;
 
   private constructor(
-    readonly directory: string,
-    readonly core: CoreName,
-    /** The flags that say how the nodes talk to each other. */
-    private readonly linkFlags: readonly string[],
-    /** The HTTP address of each node. */
-    readonly urls: ReadonlyMap<string, string>,
-    private readonly addresses: ReadonlyMap<string, string>,
-  ) {}
+    directory: string,
+    core: CoreName,
+    linkFlags: readonly string[],
+    urls: ReadonlyMap<string, string>,
+    addresses: ReadonlyMap<string, string>,
+  ) {
+    this.directory = directory;
+    this.core = core;
+    this.linkFlags = linkFlags;
+    this.urls = urls;
+    this.addresses = addresses;
+  }
 
   /** Starts the nodes `ids`, each with a folder of its own below `directory`. */
   static async start(

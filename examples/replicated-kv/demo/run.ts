@@ -2,12 +2,12 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
-import { leaderOf, type NodeStatus, statusOf } from '../src/cluster/http.js';
-import { Cluster } from './processes.js';
-import { type Output, table } from '../src/cluster/view.js';
-import type { CoreName } from '../src/node/cores.js';
-import type { LinkName } from '../src/node/links.js';
-import { Load } from './load.js';
+import { leaderOf, type NodeStatus, statusOf } from '../src/cluster/http.ts';
+import { Cluster } from './processes.ts';
+import { type Output, table } from '../src/cluster/view.ts';
+import type { CoreName } from '../src/node/cores.ts';
+import type { LinkName } from '../src/node/links.ts';
+import { Load } from './load.ts';
 
 /** Options of the demo. */
 export interface DemoOptions {

@@ -1,4 +1,4 @@
-import { runClient } from './client/run.js';
+import { runClient } from './client/run.ts';
 
 const stop = new AbortController();
 process.on('SIGINT', () => stop.abort());

@@ -12,9 +12,9 @@ import { founding, joining, startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import { systemRuntime } from '@quorate/runtime';
 import { createTransport } from '@quorate/transport';
-import { createApi } from './node/api.js';
-import { CORE_NAMES, coreOf, isCoreName } from './node/cores.js';
-import { isLinkName, LINK_NAMES, linkOf, needsBroker } from './node/links.js';
+import { createApi } from './node/api.ts';
+import { CORE_NAMES, coreOf, isCoreName } from './node/cores.ts';
+import { isLinkName, LINK_NAMES, linkOf, needsBroker } from './node/links.ts';
 
 const CLOSE_WITHIN_MS = 5_000;
 

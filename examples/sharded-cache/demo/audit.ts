@@ -6,10 +6,10 @@ import {
   type TokenRange,
 } from '@quorate/hash-ring';
 import type { NodeId } from '@quorate/transport';
-import { type Cluster, REPLICAS } from '../src/cluster.js';
-import type { Entry } from '../src/protocol.js';
-import { rebalance } from '../src/rebalance.js';
-import type { Traffic } from './traffic.js';
+import { type Cluster, REPLICAS } from '../src/cluster.ts';
+import type { Entry } from '../src/protocol.ts';
+import { rebalance } from '../src/rebalance.ts';
+import type { Traffic } from './traffic.ts';
 
 /** The result of a change of members. */
 export interface Rebalanced {

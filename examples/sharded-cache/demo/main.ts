@@ -4,11 +4,11 @@ import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import type { Ring } from '@quorate/hash-ring';
 import { integerOption } from '@quorate/runtime';
-import { Cluster, REPLICAS } from '../src/cluster.js';
-import type { Entry } from '../src/protocol.js';
-import { auditedRebalance } from './audit.js';
-import { Traffic } from './traffic.js';
-import { factLines, page, progressLine, type Scene, terminalView } from './view.js';
+import { Cluster, REPLICAS } from '../src/cluster.ts';
+import type { Entry } from '../src/protocol.ts';
+import { auditedRebalance } from './audit.ts';
+import { Traffic } from './traffic.ts';
+import { factLines, page, progressLine, type Scene, terminalView } from './view.ts';
 
 const { values } = parseArgs({
   options: { keys: { type: 'string', default: '20000' }, html: { type: 'string' } },

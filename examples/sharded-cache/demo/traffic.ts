@@ -1,9 +1,9 @@
 import { describeError } from '@quorate/runtime';
 import type { Ring } from '@quorate/hash-ring';
 import type { NodeId } from '@quorate/transport';
-import type { Cluster } from '../src/cluster.js';
-import { REPLICAS } from '../src/cluster.js';
-import { call, type Entry } from '../src/protocol.js';
+import type { Cluster } from '../src/cluster.ts';
+import { REPLICAS } from '../src/cluster.ts';
+import { call, type Entry } from '../src/protocol.ts';
 
 /** Where clients read and write while keys move. */
 export interface Route {

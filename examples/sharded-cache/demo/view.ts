@@ -1,5 +1,5 @@
 import { balance, type MovementPlan, type RangedPlacement, renderSvg, TOKENS } from '@quorate/hash-ring';
-import { REPLICAS } from '../src/cluster.js';
+import { REPLICAS } from '../src/cluster.ts';
 
 const MAX_CIRCLE = 96;
 const MAX_BAR = 30;

@@ -5,7 +5,7 @@ import { createMembership, createRing, type Membership, type Ring, TOKENS } from
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { createTransport, type NodeId, type Transport } from '@quorate/transport';
 import { createTcpLink, type TcpLink } from '@quorate/transport/tcp';
-import { call, entriesOf, type Entry } from './protocol.js';
+import { call, entriesOf, type Entry } from './protocol.ts';
 
 export const REPLICAS = 2;
 const POINTS_PER_WEIGHT = 40;

@@ -1,7 +1,7 @@
 // Fills a cache of three processes, adds a fourth, and moves only the keys that the new one takes over.
-import { Cluster, REPLICAS } from './cluster.js';
-import { call } from './protocol.js';
-import { rebalance } from './rebalance.js';
+import { Cluster, REPLICAS } from './cluster.ts';
+import { call } from './protocol.ts';
+import { rebalance } from './rebalance.ts';
 
 const nodes = ['cache-a', 'cache-b', 'cache-c'];
 await using cluster = new Cluster();

@@ -4,7 +4,7 @@ import { createRing, inRange, type TokenRange } from '@quorate/hash-ring';
 import { retry, systemRuntime } from '@quorate/runtime';
 import { createTransport, type NodeId } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { type Addresses, answer, entriesOf, type Entry, PAGE_ENTRIES, type Settings } from './protocol.js';
+import { type Addresses, answer, entriesOf, type Entry, PAGE_ENTRIES, type Settings } from './protocol.ts';
 
 const [settings] = (await once(process, 'message')) as [Settings];
 const { self, clusterId, secret } = settings;

@@ -8,8 +8,8 @@ import {
   type Ring,
 } from '@quorate/hash-ring';
 import type { NodeId } from '@quorate/transport';
-import { type Cluster, REPLICAS } from './cluster.js';
-import { call } from './protocol.js';
+import { type Cluster, REPLICAS } from './cluster.ts';
+import { call } from './protocol.ts';
 
 interface Change {
   readonly before: Ring;

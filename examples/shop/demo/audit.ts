@@ -1,8 +1,8 @@
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
-import { formatCents, type Line } from '../src/catalogue.js';
-import type { ServiceName } from '../src/lib/names.js';
-import { sql } from './sql.js';
-import type { Kind } from './plan.js';
+import { formatCents, type Line } from '../src/catalogue.ts';
+import type { ServiceName } from '../src/lib/names.ts';
+import { sql } from './sql.ts';
+import type { Kind } from './plan.ts';
 
 /** The contents of the four databases, read by SQL. Amounts are in cents. */
 export interface Facts {

@@ -1,7 +1,7 @@
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
-import { type ServiceName, SERVICES } from '../src/lib/names.js';
-import { shuffle } from './plan.js';
-import type { ShopProcesses } from './processes.js';
+import { type ServiceName, SERVICES } from '../src/lib/names.ts';
+import { shuffle } from './plan.ts';
+import type { ShopProcesses } from './processes.ts';
 
 /** How long a killed service stays down before it is started again, at most. */
 const MAX_DOWN_MS = 500;

@@ -1,7 +1,7 @@
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { startPostgres } from '@quorate/testing';
 import pg from 'pg';
-import { type ServiceName, SERVICES } from '../src/lib/names.js';
+import { type ServiceName, SERVICES } from '../src/lib/names.ts';
 
 /** One database per service, on a server that may be ours or somebody's. */
 export interface Databases extends AsyncDisposable {

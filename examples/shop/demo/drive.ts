@@ -1,7 +1,7 @@
 import { backoff, deadline, sleep, systemRuntime } from '@quorate/runtime';
-import type { Order } from '../src/services/orders.js';
-import type { Addresses } from './processes.js';
-import type { Plan, PlannedOrder } from './plan.js';
+import type { Order } from '../src/services/orders.ts';
+import type { Addresses } from './processes.ts';
+import type { Plan, PlannedOrder } from './plan.ts';
 
 const REQUEST_TIMEOUT_MS = 10_000;
 const LONG_POLL_MS = 3_000;

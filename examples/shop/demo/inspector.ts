@@ -11,14 +11,14 @@ import { sagaPanel } from '@quorate/inspector/sagas';
 import { memoryBroker } from '@quorate/outbox-and-event-sync';
 import { choiceOption, randomId, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
-import { type ServiceName, SERVICES } from '../src/lib/names.js';
-import { backlogOf } from '../src/lib/servers.js';
-import { SETTINGS, STATUS_LOCK } from '../src/lib/status-page.js';
-import { sql } from './sql.js';
-import { startDelivery } from './delivery.js';
-import { eachService } from './databases.js';
-import { FAULT_MS, type ShopProcesses } from './processes.js';
-import { type Progress, seconds } from './progress.js';
+import { type ServiceName, SERVICES } from '../src/lib/names.ts';
+import { backlogOf } from '../src/lib/servers.ts';
+import { SETTINGS, STATUS_LOCK } from '../src/lib/status-page.ts';
+import { sql } from './sql.ts';
+import { startDelivery } from './delivery.ts';
+import { eachService } from './databases.ts';
+import { FAULT_MS, type ShopProcesses } from './processes.ts';
+import { type Progress, seconds } from './progress.ts';
 
 interface Shown {
   readonly shop: ShopProcesses;

@@ -1,7 +1,7 @@
 import { systemRuntime } from '@quorate/runtime';
-import { ArgumentError, parseDemoArgs, USAGE } from './args.js';
-import { runDemo } from './run.js';
-import { runSimulation } from './simulate.js';
+import { ArgumentError, parseDemoArgs, USAGE } from './args.ts';
+import { runDemo } from './run.ts';
+import { runSimulation } from './simulate.ts';
 
 const SIGNALS = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 

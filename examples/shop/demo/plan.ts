@@ -1,5 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
-import { CATALOGUE, type Line } from '../src/catalogue.js';
+import { CATALOGUE, type Line } from '../src/catalogue.ts';
 
 /** The outcome that an order is meant to have. */
 export const KINDS = ['fine', 'out-of-stock', 'no-funds', 'refused', 'answer-lost', 'too-late'] as const;

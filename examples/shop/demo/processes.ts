@@ -3,9 +3,9 @@ import { createInterface } from 'node:readline';
 import { join } from 'node:path';
 import { abortable, eventChannel, integerOption, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled } from '@quorate/testing';
-import { type ServiceName, SERVICES } from '../src/lib/names.js';
-import type { Questions, Report } from './remote-control.js';
-import { eachService } from './databases.js';
+import { type ServiceName, SERVICES } from '../src/lib/names.ts';
+import type { Questions, Report } from './remote-control.ts';
+import { eachService } from './databases.ts';
 
 const STOP_WITHIN_MS = 20_000;
 const READY_WITHIN_MS = 60_000;
@@ -66,12 +66,15 @@ export class ShopProcesses implements AsyncDisposable {
   readonly #restarts = new Map<ServiceName, Promise<void>>();
   #questions = 0;
   #isStopped = false;
+  readonly addresses: Addresses;
+  private readonly databases: Readonly<Record<ServiceName, string>>;
+  private readonly options: ShopOptions;
 
-  constructor(
-    readonly addresses: Addresses,
-    private readonly databases: Readonly<Record<ServiceName, string>>,
-    private readonly options: ShopOptions,
-  ) {}
+  constructor(addresses: Addresses, databases: Readonly<Record<ServiceName, string>>, options: ShopOptions) {
+    this.addresses = addresses;
+    this.databases = databases;
+    this.options = options;
+  }
 
   /** Finds free ports and starts all four. */
   static async start(

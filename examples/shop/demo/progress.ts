@@ -1,8 +1,8 @@
-import { type ServiceName, SERVICES } from '../src/lib/names.js';
-import { eachService } from './databases.js';
-import type { PlacedOrder } from './drive.js';
-import type { ServiceEvent } from './processes.js';
-import { canRedraw, createPaint, hasColour, LiveBlock, type Output, pad, type Paint } from './terminal.js';
+import { type ServiceName, SERVICES } from '../src/lib/names.ts';
+import { eachService } from './databases.ts';
+import type { PlacedOrder } from './drive.ts';
+import type { ServiceEvent } from './processes.ts';
+import { canRedraw, createPaint, hasColour, LiveBlock, type Output, pad, type Paint } from './terminal.ts';
 
 /** How often a plain line is written, at most. */
 const LINE_EVERY_MS = 2_000;
@@ -32,14 +32,15 @@ export class Progress {
   #above: string[] = [];
   #shownAt = Number.NEGATIVE_INFINITY;
   #last = '';
+  private readonly output: Output;
+  private readonly total: number;
+  /** Milliseconds since the demo began. */
+  private readonly elapsed: () => number;
 
-  constructor(
-    private readonly output: Output,
-    env: NodeJS.ProcessEnv,
-    private readonly total: number,
-    /** Milliseconds since the demo began. */
-    private readonly elapsed: () => number,
-  ) {
+  constructor(output: Output, env: NodeJS.ProcessEnv, total: number, elapsed: () => number) {
+    this.output = output;
+    this.total = total;
+    this.elapsed = elapsed;
     this.paint = createPaint(hasColour(output, env));
     if (canRedraw(output, env)) this.#live = new LiveBlock(output);
   }

@@ -2,8 +2,8 @@
 import { describeError } from '@quorate/runtime';
 import { type ChannelModel, connect } from 'amqplib';
 import { Redis } from 'ioredis';
-import { openDatabase } from '../src/lib/servers.js';
-import { type Databases, databasesOn, newPrefix } from './databases.js';
+import { openDatabase } from '../src/lib/servers.ts';
+import { type Databases, databasesOn, newPrefix } from './databases.ts';
 
 /** The variables, and the servers of compose.yaml for those that are not set. */
 export const COMPOSE = {

@@ -1,7 +1,7 @@
 // The demo's hand inside a service, over the channel to the parent process: it asks for states, hears events, and causes faults.
 import { describeError, subscribeToAllEvents, systemRuntime } from '@quorate/runtime';
 import type { Link } from '@quorate/transport';
-import { type AdminQuestions, handlers, hooks } from '../src/lib/admin.js';
+import { type AdminQuestions, handlers, hooks } from '../src/lib/admin.ts';
 
 /** The argument and the answer of each question. */
 export interface Questions extends AdminQuestions {

@@ -1,10 +1,10 @@
-import { SERVICES } from '../src/lib/names.js';
-import type { DemoOptions } from './args.js';
-import type { Check } from './audit.js';
-import type { Databases } from './databases.js';
-import type { Addresses } from './processes.js';
-import { type Progress, seconds } from './progress.js';
-import { pad, type Paint, widthOf } from './terminal.js';
+import { SERVICES } from '../src/lib/names.ts';
+import type { DemoOptions } from './args.ts';
+import type { Check } from './audit.ts';
+import type { Databases } from './databases.ts';
+import type { Addresses } from './processes.ts';
+import { type Progress, seconds } from './progress.ts';
+import { pad, type Paint, widthOf } from './terminal.ts';
 
 /** More findings than this of one check do not help anybody. */
 const SHOWN_PROBLEMS = 10;

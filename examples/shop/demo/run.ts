@@ -1,22 +1,22 @@
 import { setMaxListeners } from 'node:events';
 import { mkdir } from 'node:fs/promises';
 import { abortable, deadline, DeadlineError, linkSignals, sleep, systemRuntime } from '@quorate/runtime';
-import { SERVICES } from '../src/lib/names.js';
-import { openDatabase, openDirectory } from '../src/lib/servers.js';
-import { migrateOffice } from '../src/lib/status-page.js';
-import { sql } from './sql.js';
-import type { DemoOptions } from './args.js';
-import { audit, auditFences, type Check, readFacts } from './audit.js';
-import { startChaos } from './chaos.js';
-import { type Databases, databasesOn, eachService, embeddedDatabases } from './databases.js';
-import { type PlacedOrder, placeOrders, stockUp } from './drive.js';
-import { openInspector } from './inspector.js';
-import { pictureOfAnOrder } from './picture.js';
-import { makePlan } from './plan.js';
-import { ShopProcesses } from './processes.js';
-import { Progress, seconds } from './progress.js';
-import { auditTable, playground, summary } from './report.js';
-import { type Output, pad } from './terminal.js';
+import { SERVICES } from '../src/lib/names.ts';
+import { openDatabase, openDirectory } from '../src/lib/servers.ts';
+import { migrateOffice } from '../src/lib/status-page.ts';
+import { sql } from './sql.ts';
+import type { DemoOptions } from './args.ts';
+import { audit, auditFences, type Check, readFacts } from './audit.ts';
+import { startChaos } from './chaos.ts';
+import { type Databases, databasesOn, eachService, embeddedDatabases } from './databases.ts';
+import { type PlacedOrder, placeOrders, stockUp } from './drive.ts';
+import { openInspector } from './inspector.ts';
+import { pictureOfAnOrder } from './picture.ts';
+import { makePlan } from './plan.ts';
+import { ShopProcesses } from './processes.ts';
+import { Progress, seconds } from './progress.ts';
+import { auditTable, playground, summary } from './report.ts';
+import { type Output, pad } from './terminal.ts';
 
 /** How long everything may take to end once the last order was placed: then the audit shows what hangs. */
 const END_WITHIN_MS = 240_000;
@@ -210,7 +210,7 @@ export async function auditDatabases(
 
 async function openServers({ infra, postgres }: DemoOptions, env: NodeJS.ProcessEnv): Promise<Databases> {
   if (infra === 'embedded') return postgres === undefined ? embeddedDatabases() : databasesOn(postgres);
-  const { realServers } = await import('./real-servers.js');
+  const { realServers } = await import('./real-servers.ts');
   return realServers({ ...env, DATABASE_URL: postgres ?? env['DATABASE_URL'] });
 }
 

@@ -1,6 +1,6 @@
 import { BranchRefused, saga } from '@quorate/tcc-saga';
 import { simulateSaga, type WorldTools } from '@quorate/tcc-saga/simulate';
-import { CATALOGUE } from '../src/catalogue.js';
+import { CATALOGUE } from '../src/catalogue.ts';
 
 interface Order {
   readonly sku: string;

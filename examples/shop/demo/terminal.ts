@@ -30,8 +30,11 @@ export function hasColour(output: Output, env: NodeJS.ProcessEnv): boolean {
 /** Lines that are drawn over themselves, with lines that stay scrolling away above them. */
 export class LiveBlock {
   #height = 0;
+  private readonly output: Output;
 
-  constructor(private readonly output: Output) {}
+  constructor(output: Output) {
+    this.output = output;
+  }
 
   /** Redraws the block, below lines that stay. */
   draw(lines: readonly string[], above: readonly string[] = []): void {

@@ -3,8 +3,8 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { integerOption, randomId, systemRuntime } from '@quorate/runtime';
-import { type ServiceName, SERVICES } from './lib/names.js';
-import { openDatabase } from './lib/servers.js';
+import { type ServiceName, SERVICES } from './lib/names.ts';
+import { openDatabase } from './lib/servers.ts';
 
 /** The HTTP APIs take four ports from here on, and the links between the services the next four. */
 const port = integerOption('PORT', Number(process.env['PORT'] ?? 4_101), { min: 1, max: 65_528 });

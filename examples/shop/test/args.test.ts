@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ArgumentError, DEFAULTS, parseDemoArgs } from '../demo/args.js';
+import { ArgumentError, DEFAULTS, parseDemoArgs } from '../demo/args.ts';
 
 const parse = (...argv: string[]): unknown => parseDemoArgs(argv, () => 77);
 

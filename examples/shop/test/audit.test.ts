@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { audit, type Check, type Facts } from '../demo/audit.js';
-import { auditTable } from '../demo/report.js';
-import { createPaint } from '../demo/terminal.js';
+import { audit, type Check, type Facts } from '../demo/audit.ts';
+import { auditTable } from '../demo/report.ts';
+import { createPaint } from '../demo/terminal.ts';
 
 type Mutable<T> = { -readonly [K in keyof T]: Mutable<T[K]> };
 

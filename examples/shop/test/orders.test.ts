@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { formatCents } from '../src/catalogue.js';
-import { HttpProblem } from '../src/lib/http.js';
-import { cancelReason, fingerprint, priceOf } from '../src/services/orders.js';
+import { formatCents } from '../src/catalogue.ts';
+import { HttpProblem } from '../src/lib/http.ts';
+import { cancelReason, fingerprint, priceOf } from '../src/services/orders.ts';
 
 describe('the price of an order', () => {
   it('is the sum of its lines', () => {

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { CATALOGUE } from '../src/catalogue.js';
-import { KINDS, makePlan } from '../demo/plan.js';
+import { CATALOGUE } from '../src/catalogue.ts';
+import { KINDS, makePlan } from '../demo/plan.ts';
 
 const PRICE = new Map<string, number>(CATALOGUE.map(({ sku, price }) => [sku, price]));
 const anyPlan = fc.record({ count: fc.integer({ min: 1, max: 300 }), seed: fc.nat() });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { Progress, shortReason } from '../demo/progress.js';
-import { canRedraw, hasColour, LiveBlock } from '../demo/terminal.js';
+import { Progress, shortReason } from '../demo/progress.ts';
+import { canRedraw, hasColour, LiveBlock } from '../demo/terminal.ts';
 
 class Screen {
   text = '';

@@ -1,4 +1,4 @@
-import type { TaskStore } from '../src/store.js';
+import type { TaskStore } from '../src/store.ts';
 
 /** Finds faults: every task must be done once, in order, under fences that rise where there are any. */
 export async function audit(store: TaskStore): Promise<string[]> {

@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled, type Instance, isolated, service } from '@quorate/testing';
-import { backends } from '../src/backends.js';
-import type { Question } from '../src/protocol.js';
-import { FencedRow, SqlRow, TaskStore } from '../src/store.js';
-import { audit } from './audit.js';
-import type { WorkerArguments } from './worker.js';
+import { backends } from '../src/backends.ts';
+import type { Question } from '../src/protocol.ts';
+import { FencedRow, SqlRow, TaskStore } from '../src/store.ts';
+import { audit } from './audit.ts';
+import type { WorkerArguments } from './worker.ts';
 
 const { values } = parseArgs({
   options: {

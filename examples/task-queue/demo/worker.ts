@@ -4,9 +4,9 @@ import { createLocks } from '@quorate/distributed-lock';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { endWithParent } from '@quorate/testing/child';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { backends } from '../src/backends.js';
-import type { Answer, Question } from '../src/protocol.js';
-import { doNextTask } from '../src/worker.js';
+import { backends } from '../src/backends.ts';
+import type { Answer, Question } from '../src/protocol.ts';
+import { doNextTask } from '../src/worker.ts';
 
 /** The only argument of a worker, in JSON. */
 export interface WorkerArguments {

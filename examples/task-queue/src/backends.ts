@@ -18,7 +18,7 @@ import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
 import { createPool } from 'mysql2/promise';
 import { Pool } from 'pg';
-import { SqlRow, type TaskRow, VersionedRow } from './store.js';
+import { SqlRow, type TaskRow, VersionedRow } from './store.ts';
 
 /** The settings with which a worker reaches the lock. */
 interface Settings {

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { createLocks } from '@quorate/distributed-lock';
 import { createMemoryNetwork } from '@quorate/transport';
-import { backends } from './backends.js';
-import { FencedRow, SqlRow, TaskStore } from './store.js';
-import { doNextTask } from './worker.js';
+import { backends } from './backends.ts';
+import { FencedRow, SqlRow, TaskStore } from './store.ts';
+import { doNextTask } from './worker.ts';
 
 const VARIABLES = { postgres: 'DATABASE_URL', mysql: 'MYSQL_URL', redis: 'REDIS_URL', etcd: 'ETCD_URL' };
 

@@ -1,6 +1,6 @@
 import { updateWithVersion } from '@quorate/distributed-lock/optimistic';
 import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
-import type { Answer, Given, Question } from './protocol.js';
+import type { Answer, Given, Question } from './protocol.ts';
 
 /** A task that was done, or a write that was refused. */
 export interface Written {
@@ -67,11 +67,13 @@ export class VersionedRow implements TaskRow {
 export class SqlRow implements TaskRow {
   readonly guard = 'by fence and version of their row';
   readonly fenced = true;
+  readonly db: SqlDatabase;
+  readonly table: string;
 
-  private constructor(
-    readonly db: SqlDatabase,
-    readonly table: string,
-  ) {}
+  private constructor(db: SqlDatabase, table: string) {
+    this.db = db;
+    this.table = table;
+  }
 
   static async create(db: SqlDatabase, table: string): Promise<SqlRow> {
     const name = quoteIdentifier(db.dialect, table);
@@ -113,11 +115,13 @@ export class TaskStore {
   readonly done: Written[] = [];
   /** Writes of former holders. */
   readonly refused: Written[] = [];
+  readonly tasks: number;
+  readonly row: TaskRow;
 
-  constructor(
-    readonly tasks: number,
-    readonly row: TaskRow,
-  ) {}
+  constructor(tasks: number, row: TaskRow) {
+    this.tasks = tasks;
+    this.row = row;
+  }
 
   async answer(worker: string, question: Question): Promise<Answer> {
     if (question.type === 'next') {

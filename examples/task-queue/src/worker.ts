@@ -1,7 +1,7 @@
 // A worker: takes the lock, asks for the next task, does it, and says so under its fence, if there is one.
 import type { Locks } from '@quorate/distributed-lock';
 import { sleep, systemRuntime } from '@quorate/runtime';
-import type { Answer, Given, Question } from './protocol.js';
+import type { Answer, Given, Question } from './protocol.ts';
 
 /** Does the next task under the lock `key`. Resolves with false if none is left. */
 export async function doNextTask(

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { Pool } from 'pg';
 import { integerOption, randomId, sleep, systemRuntime } from 'quorate/runtime';
-import { TABLES } from './tables.js';
+import { TABLES } from './tables.ts';
 
 const { DATABASE_URL, REDIS_URL, PORT = '3000', CALL_SECRET = randomId(systemRuntime) } = process.env;
 if (!DATABASE_URL || !REDIS_URL) {
@@ -34,7 +34,12 @@ for (const [name, tables] of Object.entries(TABLES)) {
 
   const program = join(import.meta.dirname, name, 'server.ts');
   const env = { ...shared, DATABASE_URL: url, PORT: portOf(name) };
-  const service = spawn(process.execPath, [...process.execArgv, program], { env, stdio: 'inherit' });
+  // Node cannot run the decorators of NestJS and TypeORM.
+  const loader = name === 'billing' ? ['--import', import.meta.resolve('tsx')] : [];
+  const service = spawn(process.execPath, [...process.execArgv, ...loader, program], {
+    env,
+    stdio: 'inherit',
+  });
   services.push(service.once('exit', (code) => process.exit(code ?? 1)));
 }
 await server.end();

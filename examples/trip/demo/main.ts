@@ -7,7 +7,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { barrierSchema, createCoordinator, tccSagaSchema } from '@quorate/tcc-saga';
 import { compiled, startPostgres } from '@quorate/testing';
 import { Pool } from 'pg';
-import { TABLES, tripSaga } from '../src/trip.js';
+import { TABLES, tripSaga } from '../src/trip.ts';
 
 const program = await compiled(join(import.meta.dirname, 'worker.ts'));
 const server = await startPostgres();

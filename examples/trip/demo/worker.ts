@@ -4,7 +4,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { endWithParent } from '@quorate/testing/child';
 import { Pool } from 'pg';
-import { tripSaga } from '../src/trip.js';
+import { tripSaga } from '../src/trip.ts';
 
 endWithParent();
 const db = pgDatabase(new Pool({ connectionString: process.argv[2] }));

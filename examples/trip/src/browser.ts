@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { db, disconnect } from './database.js';
-import { tripSaga } from './trip.js';
-import { tripServer } from './web.js';
+import { db, disconnect } from './database.ts';
+import { tripSaga } from './trip.ts';
+import { tripServer } from './web.ts';
 
 const trip = tripSaga(db, () => sleep(systemRuntime, 1_000));
 const coordinator = createCoordinator({ db, definitions: [trip] });

@@ -5,7 +5,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { pgliteDatabase } from '@quorate/sql/pglite';
 import { barrierSchema, tccSagaSchema } from '@quorate/tcc-saga';
 import { Pool } from 'pg';
-import { TABLES } from './trip.js';
+import { TABLES } from './trip.ts';
 
 const url = process.env['DATABASE_URL'];
 const client = url ? new Pool({ connectionString: url }) : await PGlite.create();

@@ -1,8 +1,8 @@
 // Books a trip that the manager approves, and one that the manager refuses.
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { db, disconnect } from './database.js';
-import { tripSaga } from './trip.js';
+import { db, disconnect } from './database.ts';
+import { tripSaga } from './trip.ts';
 
 const trip = tripSaga(db, (line) => console.log(`  ${line}`));
 const coordinator = createCoordinator({ db, definitions: [trip] });

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type Coordinator, sagaClient, SagaNotFoundError } from '@quorate/tcc-saga';
-import type { TripSaga } from './trip.js';
+import type { TripSaga } from './trip.ts';
 
 export function tripServer(coordinator: Coordinator, trip: TripSaga): Server {
   const trips = sagaClient(coordinator, trip);

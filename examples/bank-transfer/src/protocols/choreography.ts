@@ -2,9 +2,9 @@ import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-eve
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { barrierSchema, choreography as defineChoreography } from '@quorate/tcc-saga';
-import type { Bank } from '../bank.js';
-import { book, depositUpToLimit, refund } from '../booking.js';
-import type { Transfers } from '../protocol.js';
+import type { Bank } from '../bank.ts';
+import { book, depositUpToLimit, refund } from '../booking.ts';
+import type { Transfers } from '../protocol.ts';
 
 /** A saga without a coordinator: each side books its part, and tells the other through the outbox in its own database. */
 export async function choreography({ postgres, mysql }: Bank): Promise<Transfers> {

@@ -7,9 +7,9 @@ import {
   tccSagaSchema,
   twoPhaseMessage,
 } from '@quorate/tcc-saga';
-import type { Bank } from '../bank.js';
-import { book } from '../booking.js';
-import type { Transfers } from '../protocol.js';
+import type { Bank } from '../bank.ts';
+import { book } from '../booking.ts';
+import type { Transfers } from '../protocol.ts';
 
 /** A two-phase message: the money leaves in a local transaction, and arrives if and only if that commits. */
 export async function message({ postgres, mysql, ledger }: Bank): Promise<Transfers> {

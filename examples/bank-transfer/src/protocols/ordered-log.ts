@@ -10,9 +10,9 @@ import { createFileLog } from '@quorate/durable-log/file';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { migrate, type SqlTransaction } from '@quorate/sql';
-import { type Bank, TOTAL } from '../bank.js';
-import { connect, type Place } from '../place.js';
-import type { Transfers } from '../protocol.js';
+import { type Bank, TOTAL } from '../bank.ts';
+import { connect, type Place } from '../place.ts';
+import type { Transfers } from '../protocol.ts';
 
 /** Transfers are entries of a replicated log, and both databases follow it. */
 export async function orderedLog({ postgres, mysql }: Bank, place: Place): Promise<Transfers> {

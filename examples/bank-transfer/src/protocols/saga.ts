@@ -8,9 +8,9 @@ import {
   saga as defineSaga,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import type { Bank } from '../bank.js';
-import { book, depositUpToLimit, refund } from '../booking.js';
-import type { Transfers } from '../protocol.js';
+import type { Bank } from '../bank.ts';
+import { book, depositUpToLimit, refund } from '../booking.ts';
+import type { Transfers } from '../protocol.ts';
 
 /** The money leaves the account that pays, and then arrives in the other. */
 export async function saga({ postgres, mysql, ledger }: Bank): Promise<Transfers> {

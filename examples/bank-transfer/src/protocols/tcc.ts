@@ -10,8 +10,8 @@ import {
   type TccBranch,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import type { Bank } from '../bank.js';
-import type { Transfers } from '../protocol.js';
+import type { Bank } from '../bank.ts';
+import type { Transfers } from '../protocol.ts';
 
 interface Order {
   readonly id: string;

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { threePhaseDecisions } from '@quorate/atomic-commit/three-phase';
 import { createFileLog } from '@quorate/durable-log/file';
-import type { Bank } from '../bank.js';
-import { connect, type Place } from '../place.js';
-import type { Transfers } from '../protocol.js';
-import { atomicTransfers } from './two-phase-commit.js';
+import type { Bank } from '../bank.ts';
+import { connect, type Place } from '../place.ts';
+import type { Transfers } from '../protocol.ts';
+import { atomicTransfers } from './two-phase-commit.ts';
 
 /** The same transactions, but the processes agree on the outcome among themselves, without a table for decisions. */
 export async function threePhaseCommit(bank: Bank, place: Place): Promise<Transfers> {

@@ -9,8 +9,8 @@ import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { pgPoolOn } from '@quorate/sql/pg';
 import { Kysely, PostgresDialect } from 'kysely';
-import { type Bank, moneyIn } from '../bank.js';
-import type { Transfers } from '../protocol.js';
+import { type Bank, moneyIn } from '../bank.ts';
+import type { Transfers } from '../protocol.ts';
 
 /** Both accounts change in one transaction, which is prepared in both databases and then committed. */
 export async function twoPhaseCommit(bank: Bank): Promise<Transfers> {

@@ -1,7 +1,7 @@
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { PrismaPg } from '@prisma/adapter-pg';
-import { config } from '../config.js';
-import { PrismaClient } from './generated/client.js';
+import { config } from '../config.ts';
+import { PrismaClient } from './generated/client.ts';
 
 @Injectable()
 export class PrismaService extends PrismaClient implements OnApplicationShutdown {

@@ -7,7 +7,7 @@ import { Pool } from 'pg';
 import { sleep, systemRuntime } from 'quorate/runtime';
 import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { Provider } from './provider.js';
+import { Provider } from './provider.ts';
 
 const folder = join(import.meta.dirname, '../..');
 const WEBHOOK_SECRET = `whsec_${btoa('a secret for this test alone')}`;

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { claimPorts, freshDatabase, withMongo } from '@quorate/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Provider } from './provider.js';
+import { Provider } from './provider.ts';
 
 const PATIENT = { timeout: 120_000, interval: 100 };
 

@@ -17,5 +17,5 @@ it(`names none of Quorate's tables, and keeps the worker's code out of the web p
   const read = (name: string) => readFileSync(join(cwd, 'src', name), 'utf8');
   for (const name of ['web.ts', 'worker.ts', 'queues.ts', 'main.ts', '../demo/main.ts'])
     expect(read(name)).not.toMatch(/saga_instance|outbox_|quorate_|\/internal/);
-  expect(read('web.ts') + read('queues.ts')).not.toContain('worker.js');
+  expect(read('web.ts') + read('queues.ts')).not.toContain('worker.ts');
 });

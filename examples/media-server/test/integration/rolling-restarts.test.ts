@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { compiled, freePorts, freshDatabase } from '@quorate/testing';
 import { Pool } from 'pg';
 import { expect, it, onTestFinished } from 'vitest';
-import { TABLES } from '../../src/tables.js';
+import { TABLES } from '../../src/tables.ts';
 
 const [RESTARTS, PHOTOS, VIDEOS] = [10, 40, 2];
 

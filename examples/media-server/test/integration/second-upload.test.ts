@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { compiled, freePorts, freshDatabase } from '@quorate/testing';
 import { Pool } from 'pg';
 import { expect, it, onTestFinished } from 'vitest';
-import { TABLES } from '../../src/tables.js';
+import { TABLES } from '../../src/tables.ts';
 
 it('processes an upload that has the id of a deleted file', async () => {
   const database = await freshDatabase('postgres');

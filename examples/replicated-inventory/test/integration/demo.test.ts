@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freshDatabase, variants } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
-import { runDemo } from '../../demo/story.js';
-import { MODES, SERVICES } from '../../src/stock.js';
+import { runDemo } from '../../demo/story.ts';
+import { MODES, SERVICES } from '../../src/stock.ts';
 
 /** Ends a demo that hangs, long before the limit of the test run. */
 const LIMIT_MS = 280_000;

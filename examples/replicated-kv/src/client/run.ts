@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
-import { type Answer, call, CallError, leaderOf, statusOf } from '../cluster/http.js';
-import { describe, watchLeader } from '../cluster/view.js';
+import { type Answer, call, CallError, leaderOf, statusOf } from '../cluster/http.ts';
+import { describe, watchLeader } from '../cluster/view.ts';
 
 /** The help text of the client. */
 const USAGE = `Speaks to a replicated key-value store.
@@ -72,12 +72,17 @@ export async function runClient(
 }
 
 class Client {
-  constructor(
-    readonly urls: readonly string[],
-    readonly terminal: Terminal,
-    readonly level: string,
-    readonly ttl: string | undefined,
-  ) {}
+  readonly urls: readonly string[];
+  readonly terminal: Terminal;
+  readonly level: string;
+  readonly ttl: string | undefined;
+
+  constructor(urls: readonly string[], terminal: Terminal, level: string, ttl: string | undefined) {
+    this.urls = urls;
+    this.terminal = terminal;
+    this.level = level;
+    this.ttl = ttl;
+  }
 
   async run([command, ...args]: readonly string[]): Promise<number> {
     const { terminal, level, ttl } = this;

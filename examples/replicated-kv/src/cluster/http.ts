@@ -18,13 +18,14 @@ export interface NodeStatus {
 
 /** A call that did not succeed. */
 export class CallError extends Error {
-  constructor(
-    message: string,
-    readonly code: string,
-    /** Whether the call certainly had no effect. */
-    readonly definite: boolean,
-  ) {
+  readonly code: string;
+  /** Whether the call certainly had no effect. */
+  readonly definite: boolean;
+
+  constructor(message: string, code: string, definite: boolean) {
     super(message);
+    this.code = code;
+    this.definite = definite;
   }
 }
 

@@ -1,5 +1,5 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { type NodeStatus, statusOf } from './http.js';
+import { type NodeStatus, statusOf } from './http.ts';
 
 /** A frozen node must not hold up the live view. */
 const LIVE_ANSWER_MS = 1_000;

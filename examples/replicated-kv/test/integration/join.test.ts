@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { claimPorts, compiled } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
-import { runClient } from '../../src/client/run.js';
-import { statusOf } from '../../src/cluster/http.js';
-import { CORE_NAMES } from '../../src/node/cores.js';
+import { runClient } from '../../src/client/run.ts';
+import { statusOf } from '../../src/cluster/http.ts';
+import { CORE_NAMES } from '../../src/node/cores.ts';
 
 const program = await compiled(join(import.meta.dirname, '../../src/node.ts'));
 const FOUNDERS = ['a', 'b', 'c'];

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { variants } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { runClient } from '../../src/client/run.js';
-import { call, leaderOf } from '../../src/cluster/http.js';
-import { Cluster } from '../../demo/processes.js';
-import { runDemo } from '../../demo/run.js';
+import { runClient } from '../../src/client/run.ts';
+import { call, leaderOf } from '../../src/cluster/http.ts';
+import { Cluster } from '../../demo/processes.ts';
+import { runDemo } from '../../demo/run.ts';
 
 type Options = Parameters<typeof runDemo>[0];
 

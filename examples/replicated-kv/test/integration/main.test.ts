@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { claimPorts } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
-import { runClient } from '../../src/client/run.js';
+import { runClient } from '../../src/client/run.ts';
 
 const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href;
 const main = join(import.meta.dirname, '../../src/main.ts');

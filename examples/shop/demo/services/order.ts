@@ -1,2 +1,2 @@
-import '../remote-control.js';
-import '../../src/services/order.js';
+import '../remote-control.ts';
+import '../../src/services/order.ts';

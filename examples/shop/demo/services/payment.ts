@@ -1,2 +1,2 @@
-import '../remote-control.js';
-import '../../src/services/payment.js';
+import '../remote-control.ts';
+import '../../src/services/payment.ts';

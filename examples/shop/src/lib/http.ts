@@ -36,13 +36,20 @@ export const Problem = Type.Object(
 
 /** An answer with a status of its own, thrown from a handler. */
 export class HttpProblem extends Error {
+  readonly statusCode: number;
+  readonly code: string;
+  readonly fields: readonly { readonly field: string; readonly problem: string }[] | undefined;
+
   constructor(
-    readonly statusCode: number,
-    readonly code: string,
+    statusCode: number,
+    code: string,
     message: string,
-    readonly fields?: readonly { readonly field: string; readonly problem: string }[],
+    fields?: readonly { readonly field: string; readonly problem: string }[],
   ) {
     super(message);
+    this.statusCode = statusCode;
+    this.code = code;
+    this.fields = fields;
   }
 }
 

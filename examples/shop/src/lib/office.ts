@@ -12,10 +12,10 @@ import { startNode } from '@quorate/replicated-log';
 import { describeError, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
-import { type ServiceName, SERVICES } from './names.js';
-import { offer } from './admin.js';
-import { openDatabase, openDirectory } from './servers.js';
-import { SETTINGS, writeStatusPage } from './status-page.js';
+import { type ServiceName, SERVICES } from './names.ts';
+import { offer } from './admin.ts';
+import { openDatabase, openDirectory } from './servers.ts';
+import { SETTINGS, writeStatusPage } from './status-page.ts';
 
 interface OfficeOptions {
   readonly name: ServiceName;

@@ -9,7 +9,7 @@ import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { pgliteDatabase } from '@quorate/sql/pglite';
 import pg from 'pg';
-import type { Topics } from './contracts.js';
+import type { Topics } from './contracts.ts';
 
 /** A pool of at most `max` connections to PostgreSQL, or to MariaDB for `mysql://`. `memory://` is PGlite. */
 export async function openDatabase(

@@ -2,11 +2,11 @@ import { identifierOption, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { createTransport, type Transport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { hooks } from './admin.js';
-import { createHttp, type Http } from './http.js';
-import { type ServiceName, SERVICES } from './names.js';
-import { runOffice } from './office.js';
-import { openDatabase } from './servers.js';
+import { hooks } from './admin.ts';
+import { createHttp, type Http } from './http.ts';
+import { type ServiceName, SERVICES } from './names.ts';
+import { runOffice } from './office.ts';
+import { openDatabase } from './servers.ts';
 
 const CLOSE_WITHIN_MS = 15_000;
 

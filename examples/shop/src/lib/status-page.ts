@@ -5,7 +5,7 @@ import { fenced, fenceGuard, lockSchema } from '@quorate/distributed-lock/postgr
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { z } from 'zod';
-import { sql } from '../sql.js';
+import { sql } from '../sql.ts';
 
 export const STATUS_LOCK = 'status-page';
 const WORK_MS = 500;

@@ -1,10 +1,10 @@
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { barrierSchema, BranchRefused, serveParticipant, transportHandler } from '@quorate/tcc-saga';
 import { Type } from 'typebox';
-import { inventoryContract } from '../lib/contracts.js';
-import { Problem } from '../lib/http.js';
-import { runService } from '../lib/service.js';
-import { sql } from '../sql.js';
+import { inventoryContract } from '../lib/contracts.ts';
+import { Problem } from '../lib/http.ts';
+import { runService } from '../lib/service.ts';
+import { sql } from '../sql.ts';
 
 interface Line {
   readonly sku: string;

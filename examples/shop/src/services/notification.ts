@@ -3,12 +3,12 @@ import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { fromJson, toJson } from '@quorate/transport';
 import { Type } from 'typebox';
-import { formatCents } from '../catalogue.js';
-import { OrderConfirmed } from '../lib/contracts.js';
-import { offer } from '../lib/admin.js';
-import { backlogOf, openBroker } from '../lib/servers.js';
-import { runService } from '../lib/service.js';
-import { sql } from '../sql.js';
+import { formatCents } from '../catalogue.ts';
+import { OrderConfirmed } from '../lib/contracts.ts';
+import { offer } from '../lib/admin.ts';
+import { backlogOf, openBroker } from '../lib/servers.ts';
+import { runService } from '../lib/service.ts';
+import { sql } from '../sql.ts';
 
 await runService('notification', 'What customers were told.', async (service) => {
   const { db, http, transport } = service;

@@ -4,12 +4,12 @@ import { migrate } from '@quorate/sql';
 import { createCoordinator, defineTcc, tccSagaSchema, transportParticipant } from '@quorate/tcc-saga';
 import { toJson } from '@quorate/transport';
 import { Type } from 'typebox';
-import { inventoryContract, paymentContract, type Topics } from '../lib/contracts.js';
-import { HttpProblem, Problem } from '../lib/http.js';
-import { OPERATION_TIMEOUT_MS, ORDER_DEADLINE_MS } from '../lib/limits.js';
-import { openBroker } from '../lib/servers.js';
-import { runService } from '../lib/service.js';
-import { sql } from '../sql.js';
+import { inventoryContract, paymentContract, type Topics } from '../lib/contracts.ts';
+import { HttpProblem, Problem } from '../lib/http.ts';
+import { OPERATION_TIMEOUT_MS, ORDER_DEADLINE_MS } from '../lib/limits.ts';
+import { openBroker } from '../lib/servers.ts';
+import { runService } from '../lib/service.ts';
+import { sql } from '../sql.ts';
 import {
   cancelReason,
   endOrder,
@@ -21,7 +21,7 @@ import {
   Order,
   OrderState,
   priceOf,
-} from './orders.js';
+} from './orders.ts';
 
 /** The input of a checkout. */
 interface Checkout extends NewOrder {

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { type Static, Type } from 'typebox';
-import { CATALOGUE } from '../catalogue.js';
-import { HttpProblem } from '../lib/http.js';
-import { sql } from '../sql.js';
+import { CATALOGUE } from '../catalogue.ts';
+import { HttpProblem } from '../lib/http.ts';
+import { sql } from '../sql.ts';
 
 /** Orders: their shapes, prices and storage. */
 

@@ -8,11 +8,11 @@ import {
   transportHandler,
 } from '@quorate/tcc-saga';
 import { type Static, Type } from 'typebox';
-import { paymentContract } from '../lib/contracts.js';
-import { Problem } from '../lib/http.js';
-import { ORDER_DEADLINE_MS } from '../lib/limits.js';
-import { runService } from '../lib/service.js';
-import { sql } from '../sql.js';
+import { paymentContract } from '../lib/contracts.ts';
+import { Problem } from '../lib/http.ts';
+import { ORDER_DEADLINE_MS } from '../lib/limits.ts';
+import { runService } from '../lib/service.ts';
+import { sql } from '../sql.ts';
 
 /**
  * How the simulated bank behind an account behaves, as the test cards of a payment provider do:

@@ -4,11 +4,11 @@ import { pathToFileURL } from 'node:url';
 import { deadline, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { auditDatabases } from '../../demo/run.js';
-import { type ServiceName, SERVICES } from '../../src/lib/names.js';
-import type { Order } from '../../src/services/orders.js';
-import type { Moment } from './crash-at.js';
-import { ended, insist, openShop, request, type TestShop } from './support.js';
+import { auditDatabases } from '../../demo/run.ts';
+import { type ServiceName, SERVICES } from '../../src/lib/names.ts';
+import type { Order } from '../../src/services/orders.ts';
+import type { Moment } from './crash-at.ts';
+import { ended, insist, openShop, request, type TestShop } from './support.ts';
 
 let shop: TestShop;
 

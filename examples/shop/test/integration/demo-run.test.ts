@@ -1,8 +1,8 @@
 // @tier slow
 import { claimPorts } from '@quorate/testing';
 import { describe, expect, it } from 'vitest';
-import { SERVICES } from '../../src/lib/names.js';
-import { demo } from './demo-process.js';
+import { SERVICES } from '../../src/lib/names.ts';
+import { demo } from './demo-process.ts';
 
 describe('the demo', () => {
   it('kills every service, loses nothing, and says so in plain lines', async () => {

@@ -2,8 +2,8 @@
 import { claimPorts, freePorts, service } from '@quorate/testing';
 import pg from 'pg';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { SERVICES } from '../../src/lib/names.js';
-import { demo, type Run } from './demo-process.js';
+import { SERVICES } from '../../src/lib/names.ts';
+import { demo, type Run } from './demo-process.ts';
 
 // The range stays ours after a demo has ended, so that no other shop answers at its addresses.
 beforeAll(async () => {

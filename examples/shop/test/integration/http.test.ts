@@ -4,13 +4,13 @@ import { type IncomingMessage, request as httpRequest } from 'node:http';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { audit, readFacts } from '../../demo/audit.js';
-import { eachService } from '../../demo/databases.js';
-import { auditDatabases } from '../../demo/run.js';
-import { SERVICES, type ServiceName } from '../../src/lib/names.js';
-import { openDatabase } from '../../src/lib/servers.js';
-import type { Order } from '../../src/services/orders.js';
-import { ended, openShop, request, type TestShop } from './support.js';
+import { audit, readFacts } from '../../demo/audit.ts';
+import { eachService } from '../../demo/databases.ts';
+import { auditDatabases } from '../../demo/run.ts';
+import { SERVICES, type ServiceName } from '../../src/lib/names.ts';
+import { openDatabase } from '../../src/lib/servers.ts';
+import type { Order } from '../../src/services/orders.ts';
+import { ended, openShop, request, type TestShop } from './support.ts';
 
 interface Problem {
   readonly code: string;

@@ -1,8 +1,8 @@
 import { deadline, type LinkedSignal, sleep, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
-import { type Databases, databasesOn } from '../../demo/databases.js';
-import { type ServiceEvent, ShopProcesses } from '../../demo/processes.js';
-import type { Order } from '../../src/services/orders.js';
+import { type Databases, databasesOn } from '../../demo/databases.ts';
+import { type ServiceEvent, ShopProcesses } from '../../demo/processes.ts';
+import type { Order } from '../../src/services/orders.ts';
 
 /** A shop of its own on the shared server. */
 export interface TestShop {

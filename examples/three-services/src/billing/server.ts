@@ -7,8 +7,8 @@ import { redisBroker } from 'quorate/brokers/redis';
 import { BranchRefused, QUORATE, type Quorate, quorateModule } from 'quorate/nestjs';
 import { typeormOn } from 'quorate/sql/typeorm';
 import { Column, DataSource, Entity, PrimaryColumn } from 'typeorm';
-import { disconnect, env, pool, redis } from '../connections.js';
-import { type Events, invoices, schemas } from '../schemas.js';
+import { disconnect, env, pool, redis } from '../connections.ts';
+import { type Events, invoices, schemas } from '../schemas.ts';
 
 const CREDIT_LIMIT = 100_000;
 

@@ -4,9 +4,9 @@ import express from 'express';
 import { defineSaga, quorate } from 'quorate';
 import { redisBroker } from 'quorate/brokers/redis';
 import { prismaOn, prismaPool, prismaTransaction } from 'quorate/sql/prisma';
-import { disconnect, env, pool, redis } from '../connections.js';
-import { type Events, invoices, reservations, schemas } from '../schemas.js';
-import { PrismaClient } from './generated/client.js';
+import { disconnect, env, pool, redis } from '../connections.ts';
+import { type Events, invoices, reservations, schemas } from '../schemas.ts';
+import { PrismaClient } from './generated/client.ts';
 
 const prisma = new PrismaClient({
   adapter: new PrismaPg(prismaPool(pool)),

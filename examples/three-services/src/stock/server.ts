@@ -8,8 +8,8 @@ import type { Pool } from 'pg';
 import { BranchRefused, quorate } from 'quorate';
 import { redisBroker } from 'quorate/brokers/redis';
 import { pgPoolOn } from 'quorate/sql/pg';
-import { disconnect, env, pool, redis } from '../connections.js';
-import { reservations, schemas } from '../schemas.js';
+import { disconnect, env, pool, redis } from '../connections.ts';
+import { reservations, schemas } from '../schemas.ts';
 
 const stock = pgTable('stock', {
   item: text().primaryKey(),

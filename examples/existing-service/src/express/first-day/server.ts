@@ -1,9 +1,9 @@
 import express from 'express';
 import mongoose from 'mongoose';
 import { schedule } from 'node-cron';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
-import { Invoice } from '../invoice.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
+import { Invoice } from '../invoice.ts';
 
 await mongoose.connect(config.mongoUrl);
 await Invoice.init();

@@ -2,9 +2,9 @@ import express from 'express';
 import mongoose from 'mongoose';
 import { quorate } from 'quorate';
 import { mongoDatabase } from 'quorate/mongodb';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
-import { Invoice } from '../invoice.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
+import { Invoice } from '../invoice.ts';
 
 await mongoose.connect(config.mongoUrl);
 await Invoice.init();

@@ -3,8 +3,8 @@ import { Redis } from 'ioredis';
 import { type Generated, Kysely, PostgresDialect } from 'kysely';
 import { schedule } from 'node-cron';
 import { Pool } from 'pg';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
 
 interface InvoiceTable {
   id: Generated<number>;

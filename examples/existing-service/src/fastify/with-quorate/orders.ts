@@ -9,7 +9,7 @@ import {
 } from 'quorate/http';
 import { fastifyHandler, keepRawBodies } from 'quorate/http/fastify';
 import { kyselyTransaction } from 'quorate/sql/kysely';
-import { config } from '../../config.js';
+import { config } from '../../config.ts';
 
 interface Tables {
   invoice: { id: Generated<number>; customer: string; cents: number; status: Generated<'open' | 'paid'> };

@@ -4,9 +4,9 @@ import { type Generated, Kysely, PostgresDialect } from 'kysely';
 import { Pool } from 'pg';
 import { quorate } from 'quorate';
 import { kyselyTransaction } from 'quorate/sql/kysely';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
-import { orders } from './orders.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
+import { orders } from './orders.ts';
 
 interface InvoiceTable {
   id: Generated<number>;

@@ -2,10 +2,10 @@ import 'reflect-metadata';
 import { Body, Controller, Injectable, Module, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
-import type { Invoice } from '../generated/client.js';
-import { PrismaService } from '../prisma.service.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
+import type { Invoice } from '../generated/client.ts';
+import { PrismaService } from '../prisma.service.ts';
 
 @Injectable()
 class Invoices {

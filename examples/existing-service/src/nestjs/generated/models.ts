@@ -8,5 +8,5 @@
  *
  * 🟢 You can import this file directly.
  */
-export type * from './models/Invoice.js'
-export type * from './commonInputTypes.js'
+export type * from './models/Invoice.ts'
+export type * from './commonInputTypes.ts'

@@ -13,11 +13,11 @@ import {
   WithLock,
 } from 'quorate/nestjs';
 import { prismaTransaction } from 'quorate/sql/prisma';
-import { config } from '../../config.js';
-import { chargeCard, sendMail, sendReport } from '../../providers.js';
-import type { Invoice } from '../generated/client.js';
-import { PrismaService } from '../prisma.service.js';
-import { OrdersController } from './orders.js';
+import { config } from '../../config.ts';
+import { chargeCard, sendMail, sendReport } from '../../providers.ts';
+import type { Invoice } from '../generated/client.ts';
+import { PrismaService } from '../prisma.service.ts';
+import { OrdersController } from './orders.ts';
 
 @Injectable()
 class Invoices {

@@ -9,10 +9,10 @@ import {
 import { type NestRequest, type NestResponse, respond } from 'quorate/http/nestjs';
 import { OnOutboxEvent, QUORATE, type Quorate, type TopicMessage } from 'quorate/nestjs';
 import { prismaTransaction } from 'quorate/sql/prisma';
-import { config } from '../../config.js';
-import { sendMail } from '../../providers.js';
-import type { Invoice, Prisma } from '../generated/client.js';
-import { PrismaService } from '../prisma.service.js';
+import { config } from '../../config.ts';
+import { sendMail } from '../../providers.ts';
+import type { Invoice, Prisma } from '../generated/client.ts';
+import { PrismaService } from '../prisma.service.ts';
 
 /** Routes whose callers repeat themselves: orders of clients, and webhooks of the payment provider. */
 @Controller()

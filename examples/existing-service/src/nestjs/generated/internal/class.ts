@@ -12,7 +12,7 @@
  */
 
 import * as runtime from "@prisma/client/runtime/client"
-import type * as Prisma from "./prismaNamespace.js"
+import type * as Prisma from "./prismaNamespace.ts"
 
 
 const config: runtime.GetPrismaClientConfig = {
@@ -20,7 +20,7 @@ const config: runtime.GetPrismaClientConfig = {
   "clientVersion": "7.10.1",
   "engineVersion": "d1b3f377ca835d73fd50954a5e22128b9ebdd6b8",
   "activeProvider": "postgresql",
-  "inlineSchema": "// `npx prisma generate --schema src/nestjs/schema.prisma` writes the folder `generated`.\ngenerator client {\n  provider            = \"prisma-client\"\n  output              = \"./generated\"\n  importFileExtension = \"js\"\n  moduleFormat        = \"esm\"\n}\n\ndatasource db {\n  provider = \"postgresql\"\n}\n\nmodel Invoice {\n  id       Int    @id @default(autoincrement())\n  customer String\n  cents    Int\n  status   String @default(\"open\")\n\n  @@map(\"invoice\")\n}\n",
+  "inlineSchema": "// `npx prisma generate --schema src/nestjs/schema.prisma` writes the folder `generated`.\ngenerator client {\n  provider            = \"prisma-client\"\n  output              = \"./generated\"\n  importFileExtension = \"ts\"\n  moduleFormat        = \"esm\"\n}\n\ndatasource db {\n  provider = \"postgresql\"\n}\n\nmodel Invoice {\n  id       Int    @id @default(autoincrement())\n  customer String\n  cents    Int\n  status   String @default(\"open\")\n\n  @@map(\"invoice\")\n}\n",
   "runtimeDataModel": {
     "models": {},
     "enums": {},
