@@ -3,7 +3,6 @@ export interface Snippet {
   readonly code: string;
 }
 export declare function snippetsOf(markdown: string): Snippet[];
-export declare function hasDecorators(code: string): boolean;
 export declare function toModule(code: string): string;
 export declare function toCommonJs(code: string): string;
 export declare function environmentOf(code: string): Promise<Record<string, string>>;

@@ -3,6 +3,7 @@
 import { stripTypeScriptTypes } from 'node:module';
 import { claimPorts, freshDatabase, isolated, service } from '@quorate/testing';
 import ts from 'typescript';
+import { hasDecorators } from './decorators.mjs';
 
 /** The runnable snippets of a page, each with its code and first line number. */
 export function snippetsOf(markdown) {
@@ -24,11 +25,6 @@ export function snippetsOf(markdown) {
     }
   }
   return found;
-}
-
-/** Whether a program has decorators, which Node cannot run. */
-export function hasDecorators(code) {
-  return /^\s*@[A-Z]\w*\(/m.test(code);
 }
 
 /** A snippet as an ES module: without types, otherwise as printed. Node strips them, and throws if it could not run the snippet. */

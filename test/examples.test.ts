@@ -5,8 +5,8 @@ import { stripTypeScriptTypes } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { hasDecorators } from '../scripts/decorators.mjs';
 import { installedLink, writePages } from '../scripts/docs/packed-manual.mjs';
-import { hasDecorators } from '../scripts/snippets.mjs';
 
 const root = join(import.meta.dirname, '..');
 const read = (...path: string[]) => readFileSync(join(root, ...path), 'utf8');

@@ -1,4 +1,5 @@
 // Checks the types of every TypeScript and JavaScript block of the site against the sources, as a service with `strict` would.
+// Unless a block has decorators, it must also be TypeScript that Node itself runs.
 //
 //   ```ts                          a whole program
 //   ```ts no-run                   a fragment. A name that it does not declare comes from the nearest block above that does,
@@ -11,10 +12,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import ts from 'typescript';
 import { pages, root } from '../../docs/.vitepress/pages.mjs';
+import { hasDecorators } from '../decorators.mjs';
 import { filesOf } from '../tutorial-files.mjs';
 
 /** Diagnostics for a name that is not declared, and for the parameters that have no type because of it. */
 const UNDECLARED = new Set([2304, 2552, 2582, 2593, 18004, 7006, 7031]);
+/** Diagnostics for syntax that Node cannot erase, and for a type that is imported or exported as a value. */
+const NOT_FOR_NODE = new Set([1294, 1484, 1485, 1205, 1448]);
 const { options } = ts.convertCompilerOptionsFromJson(
   {
     strict: true,
@@ -25,6 +29,10 @@ const { options } = ts.convertCompilerOptionsFromJson(
     moduleDetection: 'force',
     customConditions: ['@quorate/source'],
     experimentalDecorators: true,
+    allowImportingTsExtensions: true,
+    erasableSyntaxOnly: true,
+    verbatimModuleSyntax: true,
+    noEmit: true,
     types: ['node'],
     typeRoots: ['node_modules/@types'],
   },
@@ -88,7 +96,7 @@ function modulesOf(page) {
       lines.push(`export { ${name} as $${name} };`);
       imports.set(name, `import { $${name} as ${name} } from './${basename(block.file, '.ts')}.js';`);
     }
-    return [block.file, { ...block, code: block.code + lines.join('\n') }];
+    return [block.file, { ...block, printed: block.code, code: block.code + lines.join('\n') }];
   });
 }
 
@@ -97,13 +105,14 @@ const host = ts.createCompilerHost(options);
 host.fileExists = (file) => modules.has(file) || ts.sys.fileExists(file);
 host.readFile = (file) => modules.get(file)?.code ?? ts.sys.readFile(file);
 const program = ts.createProgram([...modules.keys()], options, host);
-for (const [file, { page, line, isFragment }] of modules) {
+for (const [file, { page, line, isFragment, printed }] of modules) {
   const source = program.getSourceFile(file);
   for (const { code, start, messageText } of [
     ...program.getSyntacticDiagnostics(source),
     ...program.getSemanticDiagnostics(source),
   ]) {
     if (isFragment && UNDECLARED.has(code)) continue;
+    if (NOT_FOR_NODE.has(code) && (start >= printed.length || hasDecorators(printed))) continue;
     const at = line + 1 + source.getLineAndCharacterOfPosition(start).line;
     console.error(`${page}:${at}: TS${code}: ${ts.flattenDiagnosticMessageText(messageText, '\n')}`);
     process.exitCode = 1;

@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { sleep, systemRuntime } from '@quorate/runtime';
+import { hasDecorators } from '../decorators.mjs';
 import { manifestOf, root, run } from '../packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from '../snippets.mjs';
 
@@ -81,10 +82,10 @@ export function snippetsIn(folder, page = 'README.md') {
   return snippetsOf(readFileSync(join(root, folder, page), 'utf8')).map(({ code }) => code);
 }
 
-/** Runs a snippet from ESM and from CommonJS, with the servers whose addresses it reads. It must print something. */
+/** Runs a snippet as printed and from CommonJS, with the servers whose addresses it reads. It must print something. */
 export async function runSnippet(project, code) {
   for (const [file, program] of [
-    ['snippet.mjs', toModule(code)],
+    hasDecorators(code) ? ['snippet.mjs', toModule(code)] : ['snippet.mts', code],
     ['snippet.cjs', toCommonJs(code)],
   ]) {
     writeFileSync(join(project, file), program);

@@ -1,20 +1,19 @@
 // @tier slow
-// Runs the files of docs/tutorial.md as printed, and does what the page tells its reader to do.
+// Installs the packed tarball, runs the files of docs/tutorial.md as printed with plain `node`, and does what the page tells its reader to do.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { claimPorts, freshDatabase } from '@quorate/testing';
 import pg from 'pg';
-import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { filesOf } from '../../scripts/tutorial-files.mjs';
-import { bundle } from '../bundle.js';
 
 const root = join(import.meta.dirname, '../..');
 const page = readFileSync(join(root, 'docs/tutorial.md'), 'utf8');
-// Below the root, so that modules resolve as they do for the workspace.
-const folder = mkdtempSync(join(root, 'node_modules', '.tutorial-'));
+const folder = mkdtempSync(join(tmpdir(), 'quorate-tutorial-'));
 afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
@@ -23,14 +22,24 @@ const TOKEN = 'a-secret-of-16-characters-or-more';
 const SOON = { timeout: 60_000, interval: 100 };
 const run = promisify(execFile);
 
-/** Builds one file of the tutorial, as the reader has it on reaching the heading `before`. */
-async function built(name: string, before: string): Promise<string> {
+beforeAll(async () => {
+  const { stdout } = await run(process.execPath, ['scripts/pack.mjs', '--to', folder], { cwd: root });
+  // The npm that runs this test passes on its settings, which would lead the install into the workspace.
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^npm_(?!config_(registry|cache)$)/.test(name)),
+  );
+  for (const [command] of page.matchAll(/^npm (?:\\\n|.)*/gm))
+    await run('sh', ['-c', command.replace('/path/to/tarball.tgz', `'${stdout.trim()}'`)], {
+      cwd: folder,
+      env,
+    });
+}, 900_000);
+
+/** Saves the files of the tutorial, as the reader has them on reaching the heading `before`. */
+function save(before: string): void {
   expect(page).toContain(before);
   for (const [file, { code }] of filesOf(page.slice(0, page.indexOf(before))))
     writeFileSync(join(folder, file), code);
-  const path = join(folder, name.replace(/ts$/, 'mjs'));
-  await bundle(`import './${name}';`, path);
-  return path;
 }
 
 interface Service {
@@ -38,8 +47,10 @@ interface Service {
   printed(): string;
 }
 
-async function start(name: string, before: string, env: NodeJS.ProcessEnv): Promise<Service> {
-  const child = spawn(process.execPath, [await built(name, before)], { env });
+function start(name: string, before: string, env: NodeJS.ProcessEnv): Service {
+  save(before);
+  expect(page).toContain(`\`node ${name}\``);
+  const child = spawn(process.execPath, [name], { cwd: folder, env });
   onTestFinished(() => void child.kill('SIGKILL'));
   let printed = '';
   for (const stream of [child.stdout, child.stderr])
@@ -57,7 +68,7 @@ async function startShop(before: string, settings: Record<string, string> = {}):
   const { url: databaseUrl } = await freshDatabase('postgres');
   const port = String((await claimPorts(5_300, [1]))[0]);
   const env = { ...process.env, ...settings, DATABASE_URL: databaseUrl, PORT: port, INSPECTOR_TOKEN: TOKEN };
-  const service = await start('server.ts', before, env);
+  const service = start('server.ts', before, env);
   await expect.poll(() => service.printed(), SOON).toContain('The shop listens');
   const base = `http://127.0.0.1:${port}`;
   return {
@@ -92,10 +103,10 @@ it(
   async () => {
     const shop = await startShop('## 7.');
     const env = { ...process.env, DATABASE_URL: shop.databaseUrl, QUORATE_SCHEMA: 'quorate' };
-    const program = ['--conditions=@quorate/source', '--import', 'tsx', 'packages/quorate/bin/quorate.mjs'];
     const quorate = async (command: string): Promise<string> => {
       expect(page).toContain(`npx --no-install quorate ${command}`);
-      return (await run(process.execPath, [...program, ...command.split(' ')], { cwd: root, env })).stdout;
+      return (await run(join(folder, 'node_modules/.bin/quorate'), command.split(' '), { cwd: folder, env }))
+        .stdout;
     };
 
     await shop.order('order-2', 'good');
@@ -126,7 +137,7 @@ it('tells a second service of an order, and still sends its own mail', { timeout
   const shop = await startShop('## 8.');
   await shop.order('order-4', 'good');
   const env = { ...process.env, DATABASE_URL: shop.databaseUrl };
-  const shipping = await start('shipping.ts', '## 8.', env);
+  const shipping = start('shipping.ts', '## 8.', env);
   await expect.poll(() => shipping.printed(), SOON).toContain('Shipping: a label for order-4');
   await expect.poll(() => shipping.printed(), SOON).toContain('Shipping is ready');
   expect(shop.printed()).toContain('Mail: we have received order-4');
@@ -141,7 +152,7 @@ it(
     const settings = { SHIPPING_SECRET: TOKEN, SHIPPING_PORT: String((await claimPorts(5_300, [1]))[0]) };
     const shop = await startShop('## Next', settings);
     const env = { ...process.env, ...settings, DATABASE_URL: shop.databaseUrl };
-    const shipping = await start('shipping.ts', '## Next', env);
+    const shipping = start('shipping.ts', '## Next', env);
     // Shipping is still starting.
     for (const [id, card, status] of [
       ['order-5', 'good', 'paid'],
@@ -159,9 +170,10 @@ it(
 );
 
 it('passes its own test', { timeout: 180_000 }, async () => {
-  const { stdout } = await run(process.execPath, [
-    '--test-reporter=tap',
-    await built('shop.test.ts', '## 6.'),
-  ]);
+  save('## 6.');
+  expect(page).toContain('`node --test shop.test.ts`');
+  const { stdout } = await run(process.execPath, ['--test', '--test-reporter=tap', 'shop.test.ts'], {
+    cwd: folder,
+  });
   expect(stdout).toContain('# pass 1');
 });

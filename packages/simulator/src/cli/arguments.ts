@@ -5,8 +5,8 @@ import { parseArgs } from 'node:util';
 export const HELP = `quorate-simulate [FILE or FOLDER ...] [options]
 
 Runs scenarios with many seeds, in parallel. A scenario file is named *.scenario.ts (or .mts, .js, .mjs) and exports
-\`scenarios\`, an array. Without files, all below the working directory are found. TypeScript needs Node 22.18 or newer,
-or a loader: node --import tsx node_modules/.bin/quorate-simulate
+\`scenarios\`, an array. Without files, all below the working directory are found. Node itself runs TypeScript; for decorators,
+enums or imports that do not end in .ts, install tsx and set NODE_OPTIONS='--import tsx'.
 
   --seeds N          how many seeds to run, each of every scenario   (100)
   --from N           the first seed                                  (1)

@@ -1,4 +1,3 @@
-import { errorCode } from '@quorate/runtime';
 import { readdir, stat } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -39,13 +38,10 @@ export async function findScenarios(paths: readonly string[]): Promise<FoundScen
 
 /** Loads the scenarios that a file exports as `scenarios`. */
 export async function loadScenarios(file: string): Promise<readonly Scenario[]> {
-  const module = (await import(pathToFileURL(resolve(file)).href).catch((error: unknown) => {
-    const code = errorCode(error);
-    if (code !== 'ERR_UNKNOWN_FILE_EXTENSION') throw error;
-    throw new UsageError(
-      `${file}: this version of Node cannot run TypeScript; use node --import tsx node_modules/.bin/quorate-simulate`,
-    );
-  })) as { scenarios?: unknown; default?: { scenarios?: unknown } };
+  const module = (await import(pathToFileURL(resolve(file)).href)) as {
+    scenarios?: unknown;
+    default?: { scenarios?: unknown };
+  };
   const scenarios = module.scenarios ?? module.default?.scenarios;
   if (!Array.isArray(scenarios)) throw new UsageError(`${file} exports no array called \`scenarios\``);
   for (const one of scenarios as readonly Partial<Scenario>[]) {

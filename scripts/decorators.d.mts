@@ -1,0 +1,1 @@
+export declare function hasDecorators(code: string): boolean;
