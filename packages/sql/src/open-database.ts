@@ -32,7 +32,7 @@ const CONNECT_TIMEOUT_MS = 10_000;
 
 /**
  * Opens `postgres://`, `postgresql://`, `mysql://`, `mariadb://`, `sqlite:FILE`, `file:FILE` or the path of an SQLite
- * file, with the driver that the user's project has. Loads only that driver.
+ * file. A server needs its driver in the user's project, and only that driver is loaded.
  */
 export async function openDatabase(url: string, options: OpenOptions = {}): Promise<OpenedDatabase> {
   const { option = '--database', connections = 2, schema } = options;
@@ -63,19 +63,20 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
     const hint = isMongoUrl(url) ? '; this command needs SQL, and quorate migrate sets up MongoDB' : '';
     throw new InvalidOptionError(option, shown, `a postgres:// or mysql:// address, or sqlite:FILE${hint}`);
   }
-  if (scheme === undefined && url !== ':memory:' && !existsSync(url.trim())) {
-    // It may be an address that lacks its scheme, and hold a password.
-    const shown = url.replace(/([:=]).*/s, '$1…');
+  const path = (scheme === undefined ? url : rest.replace(/^\/\//, '')).trim();
+  // SQLite would make a new file of a mistyped name.
+  if (path !== ':memory:' && !existsSync(path)) {
+    // Without a scheme it may be an address, and hold a password.
+    const shown = scheme === undefined ? url.replace(/([:=]).*/s, '$1…') : url;
     throw new InvalidOptionError(
       option,
       shown,
       'a postgres:// or mysql:// address, or an SQLite file that exists',
     );
   }
-  const { default: Database } = await driver('better-sqlite3', import('better-sqlite3'));
+  const { DatabaseSync } = await import('node:sqlite');
   const { sqliteDatabase } = await import('@quorate/sql/sqlite');
-  // Without `fileMustExist` a mistyped name would make a new file.
-  const file = new Database(scheme === undefined ? url : rest.replace(/^\/\//, ''), { fileMustExist: true });
+  const file = new DatabaseSync(path);
   return opened(sqliteDatabase(file, { schema }), () => Promise.resolve(void file.close()));
 }
 

@@ -58,7 +58,7 @@ const OPTIONS = { runtime: true, schema: true, busyTimeoutMs: true, syncCommits:
 const BUSY = { minMs: 1, maxMs: 50 };
 
 /**
- * A database over one connection of `better-sqlite3`, or of `node:sqlite` in Node 22.16 and newer.
+ * A database over one connection of `node:sqlite` or `better-sqlite3`.
  *
  * Transactions and statements take turns. A transaction locks the database against other writers from its beginning
  * (`begin immediate`), so it is serializable and never has to run again. A statement that fails undoes only itself. Each
@@ -80,7 +80,7 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
     throw new InvalidOptionError(
       'client',
       client,
-      'a Database of better-sqlite3, or a DatabaseSync of node:sqlite in Node 22.16 or newer',
+      'a DatabaseSync of node:sqlite, or a Database of better-sqlite3',
     );
   const {
     runtime = systemRuntime,
@@ -97,13 +97,7 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
     {
       dialect: 'sqlite',
       single: true,
-      run: (text, values) =>
-        tracedToCaller(
-          whenFree(wait, () => {
-            setUp();
-            return runOn(client, text, values);
-          }),
-        ),
+      run: (text, values) => tracedToCaller(runOn(client, wait, text, values, setUp)),
       acquire: () => Promise.resolve(session(client, wait, setUp)),
     },
     { runtime, schema: options.schema },
@@ -139,11 +133,13 @@ async function whenFree<T>({ runtime, busyTimeoutMs, signal }: Wait, work: () =>
   return retry(runtime, work, { ...BUSY, attempts: Infinity, retryable, signal });
 }
 
-function runOn(
+async function runOn(
   client: SqliteClient,
+  wait: Wait,
   text: string,
   values: readonly unknown[] | undefined,
-): StatementResult | readonly StatementResult[] {
+  setUp?: () => void,
+): Promise<readonly StatementResult[]> {
   // The drivers run one statement of a text: one refuses the others, and the other ignores them.
   const statements = text.includes(';') ? splitStatements('sqlite', text) : [text];
   if (statements.length > 1 && values !== undefined && values.length > 0)
@@ -151,7 +147,14 @@ function runOn(
       'SEVERAL_STATEMENTS',
       'a text with values has several statements; send them one by one',
     );
-  return statements.map((one) => runStatement(client.prepare(one) as SqliteStatement, values));
+  const results: StatementResult[] = [];
+  return whenFree(wait, () => {
+    setUp?.();
+    // After a wait, the statements that have taken effect must not run again.
+    for (const one of statements.slice(results.length))
+      results.push(runStatement(client.prepare(one) as SqliteStatement, values));
+    return results;
+  });
 }
 
 function runStatement(statement: SqliteStatement, values: readonly unknown[] = []): StatementResult {
@@ -167,17 +170,19 @@ function bindable(value: unknown): unknown {
 }
 
 function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
+  /** Ends the wait of a statement or commit that was given up. */
+  const released = new AbortController();
+  const untilReleased = { ...wait, signal: released.signal };
   const connection = sqlConnection('sqlite', (text, given) => {
     const values = copyValues(given);
-    return tracedToCaller(Promise.resolve().then(() => runOn(client, text, values)));
+    // Without a write-ahead log, the first read of a read-only transaction waits for another connection's commit.
+    return tracedToCaller(Promise.resolve().then(() => runOn(client, untilReleased, text, values)));
   });
   let readOnly = false;
   const end = (): void => {
     if (isInTransaction(client) === true) client.exec('rollback');
     if (readOnly) client.exec('pragma query_only = off');
   };
-  /** Ends the wait of a commit that was given up. */
-  const released = new AbortController();
   return {
     query: (text, values) => connection.query(text, values),
     async begin(options) {
@@ -190,7 +195,7 @@ function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
     },
     async commit() {
       // Without a write-ahead log, it waits for those who read.
-      await whenFree({ ...wait, signal: released.signal }, () => client.exec('commit'));
+      await whenFree(untilReleased, () => client.exec('commit'));
       return 'COMMIT';
     },
     rollback() {

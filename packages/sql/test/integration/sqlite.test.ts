@@ -1,6 +1,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isForeignKeyViolation, isLockTimeout, type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { conformance } from '@quorate/sql/conformance';
 import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
@@ -16,14 +18,10 @@ afterAll(async () => {
   await rm(folder, { recursive: true });
 });
 
-/** Opens a file as each driver that this version of Node has. */
 const drivers: [name: string, open: (path: string) => SqliteClient & { close(): unknown }][] = [
   ['better-sqlite3', (path) => new Database(path)],
+  ['node:sqlite', (path) => new DatabaseSync(path)],
 ];
-const { DatabaseSync } = (process.getBuiltinModule('node:sqlite') ?? {}) as {
-  DatabaseSync?: new (path: string) => SqliteClient & { close(): unknown };
-};
-if (DatabaseSync !== undefined) drivers.push(['node:sqlite', (path) => new DatabaseSync(path)]);
 
 describe.each(drivers)('%s', (name, connect) => {
   function open(file = `${name.replace(':', '-')}.db`): SqlDatabase<'sqlite'> {
@@ -107,6 +105,28 @@ describe.each(drivers)('%s', (name, connect) => {
     other.exec('rollback');
   });
 
+  test('without a write-ahead log, a read waits for the commit of another connection', async () => {
+    const file = join(folder, `journal-${String(clients.length)}.db`);
+    const [own, other] = [connect(file), connect(file)];
+    clients.push(own, other);
+    const reader = sqliteDatabase(own);
+    await reader.query('create table t (n int); create temp table steps (n int)');
+    const count = 'select count(*) as n from t';
+    const reads = [
+      () => reader.transaction((tx) => tx.query(count), { readOnly: true }),
+      () => reader.session((connection) => connection.query(count)),
+      () => reader.query(`insert into steps values (1); ${count}`),
+    ];
+    for (const [before, read] of reads.entries()) {
+      other.exec('begin exclusive; insert into t values (1)');
+      const reading = read();
+      await nextTurn();
+      other.exec('commit');
+      expect((await reading).rows).toEqual([{ n: before + 1 }]);
+    }
+    expect((await reader.query('select n from steps')).rows).toEqual([{ n: 1 }]);
+  });
+
   test('a COMMIT that is refused leaves nothing and no open transaction', async () => {
     await db.query(
       'create table child (id integer primary key, parent int references child deferrable initially deferred)',
@@ -136,7 +156,7 @@ describe.each(drivers)('%s', (name, connect) => {
 });
 
 test('anything else is refused', () => {
-  expect(() => sqliteDatabase({} as never)).toThrow('client must be a Database of better-sqlite3');
+  expect(() => sqliteDatabase({} as never)).toThrow('client must be a DatabaseSync of node:sqlite');
   const client = new Database(':memory:');
   clients.push(client);
   expect(() => sqliteDatabase(client, { busyTimeout: 5 } as never)).toThrow('did you mean busyTimeoutMs');
