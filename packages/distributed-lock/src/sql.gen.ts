@@ -34,6 +34,13 @@ select
     end,
     true
   ) as state`,
+  'guard.sqlite': `insert into quorate_lock_guard (key, fence)
+values (?, ?)
+on conflict (key) do update
+set
+  fence = excluded.fence
+where
+  fence <= excluded.fence`,
   'lease-insert.mysql': `insert ignore into quorate_lock (\`key\`, fence, state, changed_at)
 select
   ?,
@@ -58,6 +65,18 @@ where
   and fence = $2
   and {onTimeline}
 for share
+on conflict do nothing`,
+  'lease-insert.sqlite': `insert into quorate_lock (key, fence, state, changed_at)
+select
+  ?,
+  ?,
+  ?,
+  unixepoch('subsec')
+from
+  quorate_lock_floor
+where
+  id = 1
+  and fence = ?
 on conflict do nothing`,
   'lease-lift.postgres': `-- Replaces the recorded timeline by the present one, and lifts the floor above all fences. Of several clients, only the first does so.
 with noted as (
@@ -109,6 +128,25 @@ where
 returning
   encode(key, 'hex') as hex,
   fence`,
+  'lease-prune.sqlite': `delete from quorate_lock
+where
+  key in (
+    select
+      key
+    from
+      quorate_lock
+    where
+      state = ''
+      and changed_at < unixepoch('subsec') - ? / 1000.0
+      and key > ?
+    order by
+      key
+    limit
+      ?
+  )
+returning
+  hex(key) as hex,
+  fence`,
   'lease-read.mysql': `select
   l.fence,
   l.state,
@@ -127,6 +165,16 @@ where
 from
   quorate_lock_floor f
   left join quorate_lock l on l.key = $1
+where
+  f.id = 1`,
+  'lease-read.sqlite': `select
+  l.fence,
+  l.state,
+  f.fence as floor,
+  round(unixepoch('subsec') * 1000) as now_ms
+from
+  quorate_lock_floor f
+  left join quorate_lock l on l.key = ?
 where
   f.id = 1`,
   'lease-tell.postgres': `with written as (
@@ -165,6 +213,14 @@ where
   and fence = $2
   and (state = '') = $5::boolean
   and {onTimeline}`,
+  'lease-write.sqlite': `update quorate_lock
+set
+  fence = ?,
+  state = ?,
+  changed_at = unixepoch('subsec')
+where
+  key = ?
+  and fence = ?`,
   'lock-1.mysql': `create table if not exists quorate_lock (
   \`key\` varbinary(255) not null primary key,
   fence bigint not null,
@@ -209,6 +265,25 @@ create table quorate_lock_guard (
   key bytea primary key,
   fence bigint not null
 ) with (fillfactor = 50);`,
+  'lock-1.sqlite': `create table quorate_lock (
+  key blob not null primary key,
+  fence integer not null,
+  state text not null,
+  -- Seconds since the Unix epoch.
+  changed_at real not null
+) without rowid;
+
+create table quorate_lock_floor (
+  id integer primary key check (id = 1),
+  fence integer not null
+);
+
+insert into quorate_lock_floor values (1, 0);
+
+create table quorate_lock_guard (
+  key blob not null primary key,
+  fence integer not null
+) without rowid;`,
   'lock-2.postgres': `-- Refuses statements of transactions that have not stated a fence, and of those whose fence was stale.
 create function quorate_lock_check_fence () returns trigger language plpgsql as $$
 declare

@@ -16,6 +16,7 @@ export interface SetUpOptions extends ErrorReportOptions {
   readonly migrate?: boolean | undefined;
   readonly partitions?: number | undefined;
   readonly waitForDatabase?: boolean | undefined;
+  readonly lockBackend?: LockBackend | undefined;
   readonly events?: object | undefined;
   readonly publishes?: object | undefined;
   readonly subscribes?: object | undefined;

@@ -56,7 +56,7 @@ export interface QuorateOptions<Events extends object = Topics>
   extends
     ErrorReportOptions,
     Pick<BrokerLinkOptions<Events>, 'schemas' | 'publishes' | 'subscribes' | 'maxBacklog' | 'format'> {
-  /** A pool of `pg` or `mysql2`, a database of `better-sqlite3`, or the result of any adapter of `quorate/sql`. It stays open. */
+  /** A pool of `pg` or `mysql2`, a database of `node:sqlite` or `better-sqlite3`, or the result of any adapter of `quorate/sql`. It stays open. */
   readonly db: DatabaseClient;
   /** The name by which other services know this one, such as `orders`. All its replicas have the same, and it never changes. */
   readonly service?: string;
@@ -118,7 +118,7 @@ export interface QuorateOptions<Events extends object = Topics>
   /** Hides personal data in all that the inspector, the logs and the spans of this process show, until the close. */
   readonly redact?: Redact;
   /**
-   * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
+   * Where locks are kept, such as `redisBackend(redis)`.
    * @defaultValue lease rows in `db`
    */
   readonly lockBackend?: LockBackend;

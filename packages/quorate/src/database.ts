@@ -9,7 +9,7 @@ type PgClient = Parameters<typeof pgDatabase>[0];
 type MysqlClient = Parameters<typeof mysqlDatabase>[0];
 type SqliteClient = Parameters<typeof sqliteDatabase>[0];
 
-/** A database of `quorate/sql`, a pool of `pg` or `mysql2`, or a database of `better-sqlite3`. */
+/** A database of `quorate/sql`, a pool of `pg` or `mysql2`, or a database of `node:sqlite` or `better-sqlite3`. */
 export type DatabaseClient = SqlDatabase<Dialect> | PgClient | MysqlClient | SqliteClient;
 
 /** Chooses the adapter by what the client has. A single connection is refused: requests and relay would share its transaction. */
@@ -19,7 +19,7 @@ export function databaseOf(client: unknown): SqlDatabase<Dialect> {
     return client as SqlDatabase<Dialect>;
   if (has('totalCount')) return pgDatabase(client as PgClient);
   if (has('getConnection')) return mysqlDatabase(client as MysqlClient);
-  if (has('pragma')) return sqliteDatabase(client as SqliteClient);
+  if (has('createSession') || has('pragma')) return sqliteDatabase(client as SqliteClient);
   if (has('databaseName') || has('getClient') || has('startSession'))
     throw new InvalidOptionError(
       'db',
@@ -37,6 +37,6 @@ export function databaseOf(client: unknown): SqlDatabase<Dialect> {
   throw new InvalidOptionError(
     'db',
     describeClient(client),
-    'a pool of pg or mysql2, a database of better-sqlite3, or a database of quorate/sql such as postgresDatabase(sql) or pgliteDatabase(pglite)',
+    'a pool of pg or mysql2, a database of node:sqlite or better-sqlite3, or a database of quorate/sql such as postgresDatabase(sql) or pgliteDatabase(pglite)',
   );
 }

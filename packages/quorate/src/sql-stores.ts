@@ -1,10 +1,11 @@
 /** The stores of a service on PostgreSQL, MySQL, MariaDB and SQLite. */
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows, pruneLeases } from '@quorate/distributed-lock/postgres';
+import { leaseRowBackend as sqliteLeaseRows } from '@quorate/distributed-lock/sqlite';
 import { pruneIdempotencyKeys } from '@quorate/http';
 import { storesOf } from '@quorate/outbox/internal';
-import { errorCode, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { errorCode, type Runtime } from '@quorate/runtime';
+import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, hintsOf, limitStoreOf, textOf } from '@quorate/sql/internal';
 import type { ServiceStores } from './any-database.js';
 import { serverPanels } from './sql-panels.js';
@@ -30,15 +31,10 @@ export function sqlStores(db: SqlDatabase<Dialect>, runtime: Runtime): ServiceSt
     events: storesOf(db),
     setUp: (options) => setUpSql(db, runtime, options),
     limitStore: () => limitStoreOf(db, runtime),
-    lockBackend() {
-      if (isServer(db))
-        return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db, { runtime });
-      throw new InvalidOptionError(
-        'lockBackend',
-        undefined,
-        'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
-      );
-    },
+    lockBackend: () =>
+      isServer(db)
+        ? (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db, { runtime })
+        : sqliteLeaseRows(db as SqlDatabase<'sqlite'>, { runtime }),
     async heldKeys() {
       const key = db.dialect === 'postgres' ? `encode(l.key, 'hex')` : 'hex(l.key)';
       const { rows } = await bounded.query<{ hex: string | Uint8Array }>(
@@ -46,7 +42,12 @@ export function sqlStores(db: SqlDatabase<Dialect>, runtime: Runtime): ServiceSt
       );
       return rows.map(({ hex }) => Buffer.from(textOf(hex), 'hex').toString());
     },
-    pruneLocks: async (options) => (isServer(db) ? pruneLeases(db, options) : 0),
+    pruneLocks: async (options) =>
+      pruneLeases(db, options).catch((error: unknown) => {
+        // With `migrate: false`, a service that keeps its locks elsewhere need not have their tables.
+        if (isUndefinedTable(error)) return 0;
+        throw error;
+      }),
     pruneIdempotencyKeys: (signal) =>
       pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {
         // With `migrate: false`, a service that takes no keys need not have their table.

@@ -9,21 +9,17 @@ import { barrierSchema, tccSagaSchema } from '@quorate/tcc-saga';
 export type Parts = readonly (readonly [name: string, set: MigrationSet])[];
 
 /** The tables of `quorate()`, by the names that the commands give to its parts. */
-export function tablesOf(dialect: Dialect): Record<string, MigrationSet> {
-  return {
-    ...(dialect !== 'sqlite' && { locks: lockSchema }),
-    outbox: outboxSchema,
-    inbox: inboxSchema,
-    sagas: tccSagaSchema,
-    barrier: barrierSchema,
-    idempotency: idempotencySchema,
-  };
-}
+export const TABLES: Readonly<Record<string, MigrationSet>> = {
+  locks: lockSchema,
+  outbox: outboxSchema,
+  inbox: inboxSchema,
+  sagas: tccSagaSchema,
+  barrier: barrierSchema,
+  idempotency: idempotencySchema,
+};
 
 /** The parts that a start checks. Only a service that takes idempotency keys needs their table, and its first request says so. */
-export function neededParts(dialect: Dialect): Parts {
-  return Object.entries(tablesOf(dialect)).filter(([part]) => part !== 'idempotency');
-}
+export const NEEDED_PARTS: Parts = Object.entries(TABLES).filter(([part]) => part !== 'idempotency');
 
 /** Names the first migration that has not run, for each part that has one: such as `outbox from 8`. */
 export async function missingMigrations(

@@ -51,7 +51,7 @@ export interface TestQuorate<Events extends object = Topics> extends Quorate<Eve
  *
  * @example
  * ```ts
- * const q = await testQuorate({ db: new Database(':memory:'), tasks: [welcome] });
+ * const q = await testQuorate({ db: new DatabaseSync(':memory:'), tasks: [welcome] });
  * await q.task(welcome).begin({ input: { to: 'ann@example.com' }, delayMs: 60_000 });
  * await q.advance(61_000); // the task runs, and no real minute passes
  * await q.close();

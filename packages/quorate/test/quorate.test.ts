@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { DatabaseSync } from 'node:sqlite';
 import Database from 'better-sqlite3';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
@@ -14,7 +15,7 @@ import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { describe, expect, it } from 'vitest';
 
 const open = (options: Partial<QuorateOptions> = {}) =>
-  quorate({ db: new Database(':memory:'), lockBackend: memoryBackend(), ...options });
+  quorate({ db: new DatabaseSync(':memory:'), ...options });
 
 describe('quorate', () => {
   it.each([
@@ -28,7 +29,6 @@ describe('quorate', () => {
     [{ db: new Client() }, /a pool of pg.*a single connection/],
     [{ db: Promise.resolve() }, /a pool of pg.*a promise/],
     [{ broker: {} }, /service must be given beside `broker`/],
-    [{ lockBackend: undefined }, /lockBackend.*SQLite keeps no locks/],
     [{ service: '' }, /: service must be/],
     [{ partitions: 0 }, /: partitions must be an integer/],
     [{ event: {} }, /event/],
@@ -40,9 +40,22 @@ describe('quorate', () => {
     [{ coordinator: { polMs: 1 } }, /: coordinator\.polMs must/],
     [{ outbox: { ordr: 'commit' } }, /: outbox\.ordr must/],
     [{ outbox: 'commit' }, /: outbox must be an object/],
-    [{ migrate: false }, /not run: outbox from 1.*quorate migrate/],
+    [{ migrate: false }, /not run: locks from 1, outbox from 1.*quorate migrate/],
   ])('refuses %o', async (options, message) => {
     await expect(open(options as never)).rejects.toThrow(message);
+  });
+
+  it('needs no tables of locks on SQLite if it keeps its locks elsewhere', async () => {
+    const db = new Database(':memory:');
+    await (await open({ db })).close();
+    db.exec(`drop table quorate_lock; drop table quorate_lock_floor; drop table quorate_lock_guard;
+      delete from quorate_migration where name = 'quorate_lock'`);
+    const errors: unknown[] = [];
+    const onError = (error: unknown) => void errors.push(error);
+    await using q = await open({ db, migrate: false, lockBackend: memoryBackend(), onError });
+    expect(await q.locks.using('a', () => 1)).toBe(1);
+    expect(await q.prune()).toMatchObject({ locks: 0 });
+    expect(errors).toEqual([]);
   });
 
   it.each([true, false])(

@@ -1,6 +1,6 @@
 import { StaleFenceError } from '@quorate/distributed-lock';
 import { integerOption } from '@quorate/runtime';
-import { type SqlTransaction, toSafeInteger } from '@quorate/sql';
+import { type Dialect, type SqlTransaction, toSafeInteger } from '@quorate/sql';
 import { callIn, ours, rowsWith, transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError, keyBytes, sqlKeyOption } from './lock-sql.js';
 import { sql } from '../sql.gen.js';
@@ -17,12 +17,12 @@ import { sql } from '../sql.gen.js';
  *
  * The idea is M. Kleppmann's, "How to do distributed locking" (2016).
  */
-export function fenceGuard(tx: SqlTransaction, key: string, fence: number): Promise<void> {
+export function fenceGuard(tx: SqlTransaction<Dialect>, key: string, fence: number): Promise<void> {
   return callIn(tx, (own) => raiseGuard(own, key, fence));
 }
 
-async function raiseGuard(tx: SqlTransaction, key: string, fence: number): Promise<void> {
-  const { dialect } = transactionOption('tx', tx);
+async function raiseGuard(tx: SqlTransaction<Dialect>, key: string, fence: number): Promise<void> {
+  const { dialect } = transactionOption('tx', tx, 'postgres', 'mysql', 'sqlite');
   const bytes = keyBytes(sqlKeyOption(key));
   integerOption('fence', fence, { min: 0 });
   try {
@@ -32,6 +32,11 @@ async function raiseGuard(tx: SqlTransaction, key: string, fence: number): Promi
         'state',
       );
       if (rows[0]?.state !== 'held') throw new StaleFenceError(key, fence);
+      return;
+    }
+    if (dialect === 'sqlite') {
+      const { rowCount } = await ours(tx).query(sql['guard.sqlite'], [bytes, fence]);
+      if (rowCount === 0) throw new StaleFenceError(key, fence);
       return;
     }
     await ours(tx).query(sql['guard.mysql'], [bytes, fence, fence]);
@@ -51,12 +56,12 @@ async function raiseGuard(tx: SqlTransaction, key: string, fence: number): Promi
  *
  * Guards are not pruned by age, because a former holder can be paused for any time.
  */
-export function dropFenceGuard(tx: SqlTransaction, key: string): Promise<boolean> {
+export function dropFenceGuard(tx: SqlTransaction<Dialect>, key: string): Promise<boolean> {
   return callIn(tx, (own) => dropGuard(own, key));
 }
 
-async function dropGuard(tx: SqlTransaction, key: string): Promise<boolean> {
-  const { dialect } = transactionOption('tx', tx);
+async function dropGuard(tx: SqlTransaction<Dialect>, key: string): Promise<boolean> {
+  const { dialect } = transactionOption('tx', tx, 'postgres', 'mysql', 'sqlite');
   const bytes = keyBytes(sqlKeyOption(key));
   const text = `delete from quorate_lock_guard where ${dialect === 'postgres' ? 'key = $1' : '`key` = ?'}`;
   try {

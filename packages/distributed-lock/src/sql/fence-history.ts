@@ -1,12 +1,14 @@
 /** Keeps fences rising when the tables go back to an earlier state, as after a restore. */
 import type { BackendCall } from '@quorate/distributed-lock';
 import { QuorateError } from '@quorate/runtime';
-import type { SqlConnection, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { databaseOption, ours } from '@quorate/sql/internal';
+import { greatestIn } from './lock-sql.js';
 
 const NOW_US = {
   postgres: '(extract(epoch from clock_timestamp()) * 1000000)::bigint',
   mysql: "timestampdiff(microsecond, '1970-01-01', utc_timestamp(6))",
+  sqlite: "cast(unixepoch('subsec') * 1000000 as integer)",
 };
 
 /**
@@ -16,21 +18,21 @@ const NOW_US = {
  *
  * A running service does the same by itself when it meets a fence below one that it has seen.
  */
-export async function raiseFences(db: SqlDatabase): Promise<void> {
-  databaseOption('db', db);
+export async function raiseFences(db: SqlDatabase<Dialect>): Promise<void> {
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   await raiseFloor(db, 0);
   if (db.dialect === 'postgres') await raiseSequence(db, 0);
 }
 
 /** Lifts the fences of lease rows above the clock and above `seen`. */
-export async function raiseFloor(db: SqlConnection, seen: number): Promise<void> {
+export async function raiseFloor(db: SqlConnection<Dialect>, seen: number): Promise<void> {
   await ours(db).query(
-    `update quorate_lock_floor set fence = greatest(fence, ${NOW_US[db.dialect]}, ${String(seen)}) where id = 1`,
+    `update quorate_lock_floor set fence = ${greatestIn(db.dialect)}(fence, ${NOW_US[db.dialect]}, ${String(seen)}) where id = 1`,
   );
 }
 
 /** Lifts the fences of session locks above the clock and above `seen`. */
-export async function raiseSequence(db: SqlConnection, seen: number): Promise<void> {
+export async function raiseSequence(db: SqlConnection<Dialect>, seen: number): Promise<void> {
   const highest = `greatest(nextval('quorate_lock_fence'), ${NOW_US.postgres}, ${String(seen)})`;
   await ours(db).query(`select setval('quorate_lock_fence', ${highest})`);
 }

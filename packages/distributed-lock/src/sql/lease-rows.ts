@@ -25,7 +25,7 @@ import {
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
-import type { ServerDialect, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, ours } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
@@ -87,10 +87,10 @@ export interface NotifiedLeaseRowsOptions extends LeaseRowsOptions {
   readonly listener?: HandOverListener;
 }
 
-/** Lease rows over a database of either dialect; see the subpaths. */
+/** Lease rows over a database of one dialect, or without one of any server; see the subpaths. */
 export function leaseRows(
-  db: SqlDatabase,
-  dialect: ServerDialect | undefined,
+  db: SqlDatabase<Dialect>,
+  dialect: Dialect | undefined,
   { runtime = systemRuntime, listener, timeoutMs }: NotifiedLeaseRowsOptions = {},
 ): LockBackend {
   const given = databaseOption('db', db, ...(dialect === undefined ? [] : [dialect]));
@@ -153,7 +153,7 @@ interface Waiting {
 class LeaseRows implements LockBackend {
   readonly name = 'lease-rows';
   readonly capabilities: LockCapabilities;
-  readonly silenceAdvice = ADVICE;
+  readonly silenceAdvice: string;
   readonly #table: LeaseTable;
   readonly #known = new KnownRows();
   readonly #runtime: Runtime;
@@ -177,6 +177,7 @@ class LeaseRows implements LockBackend {
     const fitting = (): number =>
       Math.min(Math.max((this.#longestLeaseMs ?? Infinity) / 3, MIN_TIMEOUT_MS), MAX_TIMEOUT_MS);
     this.#table = open(signal, () => timeoutMs ?? fitting());
+    this.silenceAdvice = this.#table.silenceAdvice ?? ADVICE;
     this.#runtime = runtime;
     this.#listener = listener;
     this.#channel = `quorate_lock_${randomId(runtime)}`;

@@ -1,6 +1,6 @@
 /** The statements of lease rows. */
 import { numberOption } from '@quorate/runtime';
-import { type SqlConnection, toSafeInteger } from '@quorate/sql';
+import { type Dialect, type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { emptiedTableMessage } from '@quorate/sql/internal';
 import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
 import { LockBackendError } from '../errors.js';
@@ -12,7 +12,7 @@ import { keyBytes } from './lock-sql.js';
 export type Found = Record<'fence' | 'state' | 'floor' | 'now_ms', unknown> & TimelineColumns;
 
 /** Reads the row of a key, the floor of fences and the server's time. */
-export async function readRow(db: SqlConnection, key: string): Promise<LeaseRead> {
+export async function readRow(db: SqlConnection<Dialect>, key: string): Promise<LeaseRead> {
   const { rows } = await db.query<Found>(sql[`lease-read.${db.dialect}`], [keyBytes(key)]);
   return readOf(rows[0]);
 }
@@ -42,7 +42,7 @@ export function readOf(found: Found | undefined): LeaseRead {
 
 /** Writes the outcome of a round, unless the row has changed since it was read. Resolves with whether it did. */
 export async function writeRow(
-  db: SqlConnection,
+  db: SqlConnection<Dialect>,
   key: string,
   { row, floor, timeline }: LeaseRead,
   { write, told }: LeaseRound<unknown>,

@@ -1,5 +1,5 @@
 /** The statements of lease rows, behind one interface for SQL and for other databases. */
-import { isRetryable, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { type Dialect, isRetryable, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
 import { raiseFloor } from './fence-history.js';
 import { type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
@@ -14,6 +14,8 @@ export interface LeaseTable extends Shortcuts {
   write(key: string, read: LeaseRead, round: LeaseRound<unknown>): Promise<boolean>;
   /** Lifts the floor above the server's clock in microseconds, and above `seen`. */
   raiseFloor(seen: number): Promise<void>;
+  /** The likely reasons if statements get no answer, for error messages. */
+  readonly silenceAdvice?: string | undefined;
   /** Whether a statement failed only because somebody else was quicker. */
   isRetryable(error: unknown): boolean;
   /** The error that callers get in place of the driver's. */
@@ -23,10 +25,13 @@ export interface LeaseTable extends Shortcuts {
 /** Opens a table whose statements end with `signal`, and after `timeoutMs()`. */
 export type OpenLeaseTable = (signal: AbortSignal, timeoutMs: () => number) => LeaseTable;
 
+const SQLITE_ADVICE =
+  'on SQLite, locks wait for every transaction that writes to the file. Keep transactions short, and take locks outside of them';
+
 /** The table `quorate_lock`. */
-export function sqlLeaseTable(pool: SqlDatabase): OpenLeaseTable {
+export function sqlLeaseTable(pool: SqlDatabase<Dialect>): OpenLeaseTable {
   return (signal, timeoutMs) => {
-    const db: SqlConnection = {
+    const db: SqlConnection<Dialect> = {
       dialect: pool.dialect,
       query: (text, values) => pool.query(text, values, { signal, timeoutMs: timeoutMs(), urgent: true }),
     };
@@ -36,6 +41,7 @@ export function sqlLeaseTable(pool: SqlDatabase): OpenLeaseTable {
       read: (key) => (timeline ? readRowOnTimeline(timeline, 'read', key) : readRow(db, key)),
       write: (key, read, round) => writeRow(db, key, read, round),
       raiseFloor: (seen) => raiseFloor(db, seen),
+      silenceAdvice: db.dialect === 'sqlite' ? SQLITE_ADVICE : undefined,
       isRetryable,
       explain: asSqlLockError,
     };

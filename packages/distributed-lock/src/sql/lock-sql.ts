@@ -1,7 +1,7 @@
 import { DeadlockError, LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
-import { InvalidOptionError } from '@quorate/runtime';
+import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import { isDeadlock, isLockTimeout, isUndefinedTable, type MigrationSet } from '@quorate/sql';
+import { type Dialect, isDeadlock, isLockTimeout, isUndefinedTable, type MigrationSet } from '@quorate/sql';
 import { sql } from '../sql.gen.js';
 
 /** The tables of all locks over SQL: run `migrate(db, lockSchema)` once. They hold lease rows, fences and guards. */
@@ -11,18 +11,27 @@ export const lockSchema: MigrationSet = Object.freeze({
     {
       id: 1,
       name: 'leases, fences, guards',
-      sql: { postgres: sql['lock-1.postgres'], mysql: sql['lock-1.mysql'] },
+      sql: { postgres: sql['lock-1.postgres'], mysql: sql['lock-1.mysql'], sqlite: sql['lock-1.sqlite'] },
     },
     {
       id: 2,
       name: 'fenced tables',
       // MySQL has no setting that ends with a transaction, and no trigger for a whole statement.
-      sql: { postgres: sql['lock-2.postgres'], mysql: 'do 0' },
+      sql: { postgres: sql['lock-2.postgres'], mysql: 'do 0', sqlite: [] },
     },
-    { id: 3, name: 'claims in batches', sql: { postgres: sql['lock-3.postgres'], mysql: 'do 0' } },
-    { id: 4, name: 'single claims', sql: { postgres: sql['lock-4.postgres'], mysql: 'do 0' } },
+    {
+      id: 3,
+      name: 'claims in batches',
+      sql: { postgres: sql['lock-3.postgres'], mysql: 'do 0', sqlite: [] },
+    },
+    { id: 4, name: 'single claims', sql: { postgres: sql['lock-4.postgres'], mysql: 'do 0', sqlite: [] } },
   ],
 });
+
+/** The name of the function that returns the largest of its arguments. */
+export function greatestIn(dialect: Dialect): string {
+  return dialect === 'sqlite' ? 'max' : 'greatest';
+}
 
 /** A key as the tables store it: its bytes, so that no collation confuses it with another. */
 export function keyBytes(key: string): Buffer {
@@ -31,7 +40,7 @@ export function keyBytes(key: string): Buffer {
 
 /** Checks a key that did not come through `createLocks`. */
 export function sqlKeyOption(key: unknown): string {
-  if (typeof key !== 'string' || key === '' || Buffer.byteLength(key) > 255 || /\p{Cs}/u.test(key))
+  if (typeof key !== 'string' || key === '' || Buffer.byteLength(key) > 255 || !key.isWellFormed())
     throw new InvalidOptionError('key', key, 'a string of 1 to 255 bytes of UTF-8 without lone surrogates');
   return key;
 }
@@ -52,6 +61,11 @@ export function asSqlLockError(key: string, error: unknown): unknown {
       { cause: error },
     );
   }
+  if (errorCode(error) === 'TRANSACTION_NESTED')
+    return new QuorateError(
+      'TRANSACTION_NESTED',
+      'this database has one connection, which the transaction around this call holds: take the lock before the transaction, and release it afterwards',
+    );
   return error;
 }
 

@@ -66,7 +66,7 @@ interface OpenChecks extends AsyncDisposable {
 async function checksOfSql(url: string, schema?: string, part?: string): Promise<OpenChecks> {
   const { database: db, close } = await openDatabase(url, { schema });
   try {
-    const checks = databaseChecks(db, partsOf(db.dialect, part));
+    const checks = databaseChecks(db, partsOf(part));
     // Without an answer every check would say the same.
     await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
       db.query('select 1', undefined, { signal }),

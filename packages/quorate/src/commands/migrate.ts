@@ -56,7 +56,7 @@ export const migrateCommand: CliCommand = {
     if ('sharded' in values) throw new InvalidOptionError('--sharded', true, 'used with MongoDB');
     await using opened = await openDatabase(database, { schema });
     const ran: Record<string, PartResult> = {};
-    const parts = partsOf(opened.database.dialect, part);
+    const parts = partsOf(part);
     const partitions = { wanted: partitionsOf(values), option: '--partitions' };
     for (const [name, set] of parts)
       ran[name] = await (name === 'outbox'
@@ -87,7 +87,7 @@ function printed(values: Values): string {
   const { schema, part, print, from, 'print-grants': role } = values;
   const dialect = dialectOf(values);
   const partitions = partitionsOf(values);
-  const sets = partsOf(dialect, part).map(([name, set]) =>
+  const sets = partsOf(part).map(([name, set]) =>
     name === 'outbox' && partitions !== undefined ? outboxSchemaWith({ partitions }) : set,
   );
   if (from !== undefined && sets.length !== 1)

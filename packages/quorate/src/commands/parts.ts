@@ -7,8 +7,8 @@ import { syncSchema } from '@quorate/table-sync';
 import { replicationSchema } from '@quorate/replication-adapters/sql';
 import { choiceOption } from '@quorate/runtime';
 import type { CliOption } from '@quorate/runtime/internal/cli';
-import type { Dialect, MigrationSet } from '@quorate/sql';
-import { tablesOf } from '../tables.js';
+import type { MigrationSet } from '@quorate/sql';
+import { TABLES } from '../tables.js';
 
 /** The tables that `quorate()` does not make. */
 const FURTHER = {
@@ -25,13 +25,13 @@ const FURTHER = {
 export const partOption: CliOption = {
   value: 'LIST',
   kind: 'list',
-  help: `by default ${Object.keys(tablesOf('postgres')).join(',')}; also ${Object.keys(FURTHER).join(',')}`,
+  help: `by default ${Object.keys(TABLES).join(',')}; also ${Object.keys(FURTHER).join(',')}`,
 };
 
 /** The tables of the parts that `--part` names, by part. */
-export function partsOf(dialect: Dialect, list: string | undefined): [string, MigrationSet][] {
-  if (list === undefined) return Object.entries(tablesOf(dialect));
-  const all = { ...tablesOf(dialect), ...FURTHER };
+export function partsOf(list: string | undefined): [string, MigrationSet][] {
+  if (list === undefined) return Object.entries(TABLES);
+  const all = { ...TABLES, ...FURTHER };
   const names = list.split(',').map((name) => choiceOption('--part', name.trim(), Object.keys(all)));
   return Object.entries(all).filter(([name]) => names.includes(name));
 }

@@ -8,7 +8,7 @@ import type { ServiceStores } from '../any-database.js';
 import { sessionStores } from '../own-stores.js';
 import { rowsOf } from '../queues.js';
 import { sqlStores } from '../sql-stores.js';
-import { missingMigrations, tablesOf } from '../tables.js';
+import { missingMigrations, TABLES } from '../tables.js';
 
 const CHECK = { timeoutMs: 15_000, what: 'the database' };
 
@@ -43,7 +43,7 @@ export function queuesOf(
 
 async function sqlSource(url: string, schema: string | undefined, output: CliOutput): Promise<Source> {
   const { database: db, close } = await openDatabase(url, { schema, connections: 4 });
-  const parts = Object.entries(tablesOf(db.dialect));
+  const parts = Object.entries(TABLES);
   const behind = await withDeadline(systemRuntime, CHECK, (signal) =>
     missingMigrations(db, parts, signal),
   ).catch(closing(close));

@@ -1,0 +1,2 @@
+// Written by scripts/subpaths.mjs.
+export * from '@quorate/distributed-lock/sqlite';
