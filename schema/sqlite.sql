@@ -217,6 +217,24 @@ CREATE TABLE quorate_limit (
   expires_at bigint not null
 );
 
+CREATE TABLE quorate_lock (
+  key blob not null primary key,
+  fence integer not null,
+  state text not null,
+  -- Seconds since the Unix epoch.
+  changed_at real not null
+) without rowid;
+
+CREATE TABLE quorate_lock_floor (
+  id integer primary key check (id = 1),
+  fence integer not null
+);
+
+CREATE TABLE quorate_lock_guard (
+  key blob not null primary key,
+  fence integer not null
+) without rowid;
+
 CREATE TABLE quorate_migration (
   name text not null,
   id integer not null,
