@@ -17,7 +17,7 @@ const RELEASES = [
 ];
 
 /** The version that users have. */
-export const LAST_VERSION: string = RELEASES.at(-1)?.version ?? '';
+export const LAST_VERSION = RELEASES.at(-1)?.version ?? '';
 
 /** The commit of that version. */
-export const LAST_RELEASE: string = RELEASES.at(-1)?.commit ?? '';
+export const LAST_RELEASE = RELEASES.at(-1)?.commit ?? '';

@@ -17,7 +17,8 @@ import { judge, type Outcome, OUTCOMES_FILE, type Verdict } from './verdict.ts';
 /** The release's tests that run what its manual shows. */
 const KINDS = {
   snippets: 'test/integration/{snippets,tutorial,three-processes,state-machines-page}.test.ts',
-  examples: 'examples/*/test/**/*.test.ts',
+  // The shop's plan of faults is tested with an earlier fast-check, and is not what the example shows.
+  examples: 'examples/*/test/**/!(plan).test.ts',
   drills: 'test/procedures/*.test.ts',
 };
 

@@ -14,8 +14,11 @@ import { join } from 'node:path';
 
 /** The parts of each package that come from today, also for the test servers. Its tests and README stay those of the release. */
 const PRODUCT = 'packages/*/{package.json,src,bin}';
-/** With today's table, the drills of upgrades begin on the release that users have. */
-const RELEASES = 'scripts/releases.ts';
+/**
+ * With today's table of releases, the drills of upgrades begin on the release that users have. The file that seeds fast-check
+ * must fit the installed version.
+ */
+const TOOLS = ['scripts/releases.ts', 'test/property-seed.ts'];
 
 /** Writes the files of `commit` into `tree`. */
 export function unpack(root: string, commit: string, tree: string): void {
@@ -33,7 +36,7 @@ export function lendHistory(root: string, tree: string): void {
 /** Replaces the release's packages by copies of today's. */
 export function installToday(root: string, tree: string): void {
   for (const part of globSync(PRODUCT, { cwd: tree })) rmSync(join(tree, part), { recursive: true });
-  for (const part of globSync([PRODUCT, RELEASES], { cwd: root }))
+  for (const part of globSync([PRODUCT, ...TOOLS], { cwd: root }))
     cpSync(join(root, part), join(tree, part), { recursive: true });
 }
 
