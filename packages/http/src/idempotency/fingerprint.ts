@@ -16,9 +16,9 @@ export interface Fingerprints {
   readonly canonical: string | undefined;
   /** Set if they are gone. A difference may then be a validator's work, and this error takes the place of 422. */
   readonly doubt?: Error;
-  /** The one that release 4 computes. It is still stored, because that release may get the repeat. */
+  /** The fingerprint of the body as it was read or parsed. Every key stores it, and some have no other. */
   readonly literal: string;
-  /** Whether release 4 may have stored this for the same request, with the raw body or without. */
+  /** Whether this may be the literal fingerprint of the same request, with the raw body or without. */
   matchesLiteral(stored: string): boolean;
 }
 
@@ -44,7 +44,7 @@ export async function fingerprintsOfBody(
   return fingerprintsOf(request, canonical, [...(parsedBodyOf(request)?.forms ?? []), body]);
 }
 
-/** The fingerprints of a request whose bytes are gone: only that of release 4. */
+/** The fingerprints of a request whose bytes are gone: only the literal one. */
 export function fingerprintsOfParsed(
   request: Request,
   { parsed, error }: Unrecorded,
@@ -75,7 +75,7 @@ export function fingerprintsOf(
         typeof body === 'string' || isBytes(body) ? body : JSON.stringify(body),
       );
     } catch {
-      // Release 4 failed on such a body, as on one with a bigint.
+      // Such a body has no JSON, as one with a bigint.
       return canonical;
     }
   };

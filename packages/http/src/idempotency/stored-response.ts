@@ -10,7 +10,7 @@ interface StoredResponse {
   readonly headers: [name: string, value: string][];
   /** In base64. */
   readonly body: string;
-  /** The canonical fingerprint of the request. Release 4 neither writes nor reads it. */
+  /** The canonical fingerprint of the request. Stored responses may lack it. */
   readonly request?: string | undefined;
 }
 

@@ -1,4 +1,4 @@
-// The labels and the progress of sagas. The panel also works without them: on older tables, and on a wrapper of a coordinator.
+// The labels and the progress of sagas. The panel also works without them, on a wrapper of a coordinator.
 import { errorCode } from '@quorate/runtime';
 import { type Coordinator, type Instance, type ListFilter, sagaClient } from '@quorate/tcc-saga';
 
@@ -19,12 +19,12 @@ export async function progressOf(coordinator: Lister, { id, owner }: Instance): 
     : (await ifSupported(() => sagaClient(coordinator).read(id)))?.progress;
 }
 
-/** Undefined if the tables or the coordinator cannot answer, or if a text from the search is no valid argument. */
+/** Undefined if the coordinator cannot answer, or if a text from the search is no valid argument. */
 export async function ifSupported<T>(read: () => Promise<T>): Promise<T | undefined> {
   try {
     return await read();
   } catch (error) {
-    if (errorCode(error) === 'INVALID_OPTION' || errorCode(error) === 'SCHEMA_MISSING') return undefined;
+    if (errorCode(error) === 'INVALID_OPTION') return undefined;
     throw error;
   }
 }

@@ -13,7 +13,6 @@ import {
 } from '@quorate/tcc-saga';
 import { withoutValues } from '@quorate/tcc-saga/internal';
 import type { Tone } from '../panel.js';
-import { ifSupported } from './saga-lookups.js';
 import { taskNames } from './task-names.js';
 
 /** The states that `queues()` counts, and the two other ends. */
@@ -72,7 +71,7 @@ export function clientOf(coordinator: Coordinator, name: string): TaskClient {
   return taskClient(coordinator, declareTask(name));
 }
 
-/** A page of a queue's tasks in one state. A store of 1.2.0 cannot tell the waiting ones apart, and gives them all. */
+/** A page of a queue's tasks in one state. */
 export async function listInState(
   queue: TaskQueue,
   state: TaskState | 'all',
@@ -83,8 +82,7 @@ export async function listInState(
     queue.tasks.list(withoutValues({ ...filter, status, ...more }));
   if (status !== 'waiting') return list();
   const waitsFor = WAITS.filter((one) => stateOf({ status, waitsFor: one }, queue) === state);
-  if (waitsFor.length === 0) return [];
-  return (await ifSupported(() => list({ waitsFor }))) ?? list();
+  return waitsFor.length === 0 ? [] : list({ waitsFor });
 }
 
 /** The state under which its queue counts a task. */

@@ -33,14 +33,14 @@ const KINDS: Readonly<Record<DueKind, Document>> = {
 const CONDITIONS: Readonly<Record<WaitingChange, Document>> = {
   park: KINDS.queued,
   'start-deadline': { ...UNHELD, $expr: { $lte: ['$nextRunMs', NOW_MS] } },
-  wake: UNHELD,
 };
 
 const CHANGES: Readonly<Record<WaitingChange, Document>> = {
   park: { deadlineMs: STARTED_DEADLINE, nextRunMs: { $min: [STARTED_DEADLINE, nowPlus(QUEUED_MS)] } },
   'start-deadline': { deadlineMs: STARTED_DEADLINE },
-  wake: { nextRunMs: { $min: ['$nextRunMs', NOW_MS] } },
 };
+
+const WAKE = { nextRunMs: { $min: ['$nextRunMs', NOW_MS] } };
 
 /** `Store.backlog`. */
 export function backlog(access: Access): Backlog {
@@ -79,7 +79,7 @@ export function backlog(access: Access): Backlog {
           { $project: { _id: 1 } },
         ]);
         const ids = waiting.map(({ _id }) => _id);
-        if (ids.length > 0) await access.updateAll(session, several(ids), CHANGES.wake);
+        if (ids.length > 0) await access.updateAll(session, several(ids), WAKE);
         return ids;
       }),
   };

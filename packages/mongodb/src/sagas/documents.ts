@@ -89,7 +89,7 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           key: { labels: 1, createdMs: 1, _id: 1 },
           partialFilterExpression: { labels: { $exists: true } },
         },
-        // Only release 4 reads this one: the strict Stable API uses no sparse index.
+        // No query reads this one, because the strict Stable API uses no sparse index. Version 1.6.0 checks at its start that it exists.
         { name: 'dedupe', key: { dedupeKey: 1 }, sparse: true },
       ],
     },
@@ -216,7 +216,9 @@ export function keyId(definition: string, dedupeKey: string): string {
 }
 
 /** The fields that a claimed and a stored instance share. */
-export function instanceOf(found: SagaDocument): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+export function instanceOf(
+  found: SagaDocument,
+): Omit<ClaimedInstance, 'fence' | 'createdMs' | 'nowMs' | 'remainingMs'> {
   const { _id: id, definition, version, shape, attempts, mail, mailCount } = found;
   return {
     ...{ id, definition, shape, attempts, mail, mailCount },

@@ -7,12 +7,14 @@ import { GATES } from './documents.js';
 const MARK = { _id: '' };
 
 /** `Store.markPruned`. */
-export async function markPruned(access: Access, untilMs: number, session?: ClientSession): Promise<void> {
+export async function markPruned(access: Access, untilMs: number): Promise<void> {
   const mark = (): Promise<unknown> =>
-    access.run(session, (o) => marks(access).updateOne(MARK, { $max: { untilMs } }, { ...o, upsert: true }));
+    access.run(undefined, (o) =>
+      marks(access).updateOne(MARK, { $max: { untilMs } }, { ...o, upsert: true }),
+    );
   await mark().catch((error: unknown) => {
     // Two upserts may both find nothing.
-    if (session !== undefined || !isDuplicateKey(error)) throw error;
+    if (!isDuplicateKey(error)) throw error;
     return mark();
   });
 }

@@ -1,7 +1,7 @@
 /**
  * The rule by which a barrier knows a call.
  *
- * A row is found by gid, branch and seq, in every release. The first call leaves a stamp in the row of its try or run, and each
+ * A row is found by gid, branch and seq. The first call leaves a stamp in the row of its try or run, and each
  * later call is compared with that stamp:
  *
  * ```text
@@ -10,8 +10,8 @@
  * otherwise ───────────────────────────────────────▶ same call: the first input counts
  * ```
  *
- * `mistakeIn` then refuses a call that has the identity of another by the user's mistake. `earlier-calls.ts` has the rules for the
- * callers and rows of releases that stored fewer facts.
+ * `mistakeIn` then refuses a call that has the identity of another by the user's mistake. A call that names no caller is known
+ * by its key alone. Stored rows may lack any fact, or the whole stamp, and a fact counts only if both sides have it.
  */
 import { type BarrierOp, isUndo, undoOf } from './barrier.js';
 import {
@@ -26,7 +26,6 @@ import {
   type Stamp,
   toNamesake,
 } from './call.js';
-import { isEarlierCall, isEarlierRowOfPrunedSaga, matchEarlierCall } from './earlier-calls.js';
 
 const NUMBER_HAS_MOVED =
   "a call with this seq and another input came first; give each item the same seq at every attempt, or pass useInput: 'first' if both are the same call";
@@ -34,7 +33,7 @@ const NUMBER_HAS_MOVED =
 /** Compares a call with the row that it has found. */
 export function matchCall(op: BarrierOp, call: Stamp, first: Row): Match | Doubt {
   if (areDifferent(call.contract, first.contract)) return 'other caller';
-  if (isEarlierCall(call)) return matchEarlierCall(op, call, first);
+  if (call.caller === undefined) return matchByKey(op, call, first);
   if (areDifferent(serviceOf(call), serviceOf(first))) return 'other caller';
   if (differIn(call, first, 'schema') || differIn(call, first, 'saga')) return 'other caller';
   if (isOfPrunedSaga(first, call)) return 'new incarnation';
@@ -47,12 +46,28 @@ export function matchCall(op: BarrierOp, call: Stamp, first: Row): Match | Doubt
     : 'same call';
 }
 
-/** Whether the saga of `row` had been pruned when that of `later` began. One that a restore has lost began after the last pruning. */
+function matchByKey(op: BarrierOp, call: Stamp, first: Stamp): Match | Doubt {
+  if (first.contested === true && first.caller !== undefined)
+    return {
+      conflict: 'several calls have this key, and this one names no caller; pass on the field caller',
+    };
+  return undoOf(op) !== undefined && areDifferent(call.input, first.input)
+    ? { doubt: `a call with another input came first; pass on the field caller, and ${NUMBER_THE_CALLS}` }
+    : 'same call';
+}
+
+/**
+ * Whether the saga of `row` had been pruned when that of `later` began. One that a restore has lost began after the last pruning.
+ *
+ * In a row without `begunMs`, the row's own time stands in for it. The two databases' clocks must then agree to within the time for
+ * which sagas are kept, and a saga that is older than that time cannot tell.
+ */
 export function isOfPrunedSaga(row: Row, later: Stamp): boolean {
   const { begunMs, prunedMs } = later.caller ?? {};
   if (begunMs === undefined || prunedMs === undefined) return false;
   const firstMs = row.caller?.begunMs;
-  if (firstMs === undefined) return isEarlierRowOfPrunedSaga(row, begunMs, prunedMs);
+  if (firstMs === undefined)
+    return row.writtenMs !== undefined && row.writtenMs <= prunedMs && prunedMs < begunMs;
   return firstMs < begunMs && firstMs <= prunedMs;
 }
 
@@ -62,9 +77,9 @@ export function isOfSameBranch(row: Row, call: Stamp): boolean {
   return typeof match !== 'string' || match === 'same call';
 }
 
-/** The operation whose row forbids this call an answer of success, if there is one. */
+/** The operation whose row forbids this call an answer of success, if there is one. A call that is written by hand has none. */
 export function undoneBy(op: BarrierOp, call: Stamp): BarrierOp | undefined {
-  return isEarlierCall(call) && call.contract === undefined ? undefined : undoOf(op);
+  return call.caller?.begunMs === undefined && call.contract === undefined ? undefined : undoOf(op);
 }
 
 /** All coordinators without a name count as one service. Undefined for a saga that has stored no scope. */

@@ -11,9 +11,9 @@ export function notDeterministic(id: string, difference: string): Error {
   );
 }
 
-/** Adds the way on to a mistake that only a deployment corrects. */
+/** Adds the next step to the message of a mistake that only a deployment corrects. */
 export function untilDeployed(mistake: Error): string {
-  return `${describeError(mistake)}; after you deploy the correction, the saga goes on by itself, or at once with retry`;
+  return `${describeError(mistake)}; after you deploy the correction, the saga continues by itself, or at once with retry`;
 }
 
 export function failedAfterPivot(cause: unknown): Error {

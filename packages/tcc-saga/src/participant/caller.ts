@@ -27,7 +27,7 @@ export function callerOf(instance: CallingInstance, facts?: Pick<Caller, 'hadCon
     id,
     saga,
     digest,
-    ...(createdMs !== undefined && { begunMs: Math.floor(createdMs) }),
+    begunMs: Math.floor(createdMs),
     ...(prunedMs > 0 && { prunedMs }),
     ...(record.originMs !== undefined && { originMs: record.originMs }),
     ...facts,

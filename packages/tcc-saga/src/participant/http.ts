@@ -12,13 +12,12 @@ import { UnstorableValueError } from '@quorate/runtime/internal';
 import type { TccBranch } from '../definition/definition.js';
 import { MAX_JSON_BYTES } from '../values.js';
 import { sendDistinct } from './attempt-calls.js';
-import { isUnreachable } from './error-kinds.js';
+import { isUnreachable, UnreachableError } from './error-kinds.js';
 import type { Received } from './failure-answers.js';
-import { LostConnectionError } from './lost-connection.js';
 import type { Participant } from './participant.js';
 import { SIGNATURE_HEADER, type Signer } from './signature.js';
 import { awaitAnswer } from './unanswered.js';
-import { answerRequest, encodeCall, resultOf, sendToAnyRelease } from './wire.js';
+import { answerRequest, encodeCall, resultOf } from './wire.js';
 
 /** An answer carries one result and its notes; a call carries the input and all results so far. */
 const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
@@ -50,10 +49,11 @@ export function httpClient<Input, Output>(
   headers: HttpBranchOptions['headers'],
   contract?: { readonly name: string; readonly signer: Signer | undefined },
 ): Participant<Input, Output> {
-  if (!URL.canParse(url) || !/^https?:/i.test(url))
+  const parsed = URL.parse(url);
+  if (parsed === null || !/^https?:/i.test(url))
     throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
   // `fetch` refuses such a URL at every attempt, with an error that quotes it.
-  const { username, password, host, pathname, search } = new URL(url);
+  const { username, password, host, pathname, search } = parsed;
   if (username + password !== '')
     throw new InvalidOptionError(
       'url',
@@ -65,20 +65,18 @@ export function httpClient<Input, Output>(
     sendDistinct(call, destination, async (caller, place) => {
       const address = url.replaceAll('{op}', call.op);
       const peer = withoutSecrets(address);
-      const send = (body: Readonly<Record<string, unknown>>): Promise<Received> => {
-        const signed = contract?.signer?.sign(body, systemRuntime.now());
-        const all = {
-          ...(typeof headers === 'function' ? headers() : headers),
-          ...(signed && { [SIGNATURE_HEADER]: signed.header }),
-        };
-        const sent = post(address, signed?.text ?? JSON.stringify(body), all, call.signal);
-        return awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
-          if (!isUnreachable(cause)) throw cause;
-          throw new LostConnectionError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
-        });
-      };
       const body = encodeCall({ ...call, caller }, { host, route: pathname + search }, place);
-      return resultOf(peer, call, await (contract ? send(body) : sendToAnyRelease(body, send))) as Output;
+      const signed = contract?.signer?.sign(body, systemRuntime.now());
+      const all = {
+        ...(typeof headers === 'function' ? headers() : headers),
+        ...(signed && { [SIGNATURE_HEADER]: signed.header }),
+      };
+      const sent = post(address, signed?.text ?? JSON.stringify(body), all, call.signal);
+      const answer = await awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
+        if (!isUnreachable(cause)) throw cause;
+        throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
+      });
+      return resultOf(peer, call, answer) as Output;
     });
 }
 

@@ -26,7 +26,7 @@ import { codec, decodeFields, encodeFields } from '../values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
 export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
-  /** The saga that calls. Coordinators of earlier releases send none. */
+  /** The saga that calls. A call that is written by hand may lack it. */
   readonly caller?: Caller | undefined;
   /** See {@link IdentifiedCall.useInput}. */
   readonly useInput?: InputChoice;

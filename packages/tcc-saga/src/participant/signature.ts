@@ -1,6 +1,6 @@
 /**
  * Signed calls. The header is `t=<seconds>,v1=<hex>,…`. Each `v1` is an HMAC-SHA256 of `<seconds>.<participant>.<body>`, and each
- * secret gives two: one of the body's canonical form (RFC 8785), which release 5 checks, and one of the bytes that are sent.
+ * secret gives two: one of the body's canonical form (RFC 8785), and one of the bytes that are sent.
  *
  * A call with `caller.signsBytes` is accepted only by its bytes. Both signatures cover that field, so nobody can take it out. If a
  * framework has parsed the body, `JSON.stringify` gives the bytes back, because the client wrote them with it.

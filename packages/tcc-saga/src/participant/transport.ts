@@ -3,7 +3,7 @@ import { functionOption, identifierOption, numberOption, optionNames } from '@qu
 import { sendDistinct } from './attempt-calls.js';
 import type { Participant } from './participant.js';
 import { awaitAnswer } from './unanswered.js';
-import { answerRequest, type BranchResponse, encodeCall, resultOf, sendToAnyRelease } from './wire.js';
+import { answerRequest, type BranchResponse, encodeCall, resultOf } from './wire.js';
 
 /** The part of a `Transport` that calls need. */
 export interface RequestTransport {
@@ -36,15 +36,12 @@ export function transportParticipant<Input = unknown, Output = unknown>(
   return (call) =>
     sendDistinct(call, { barrier: JSON.stringify([to, channel]), isForeign: true }, async (caller, place) => {
       const request = encodeCall({ ...call, caller }, { host: to, route: channel }, place);
-      const answer = await sendToAnyRelease(request, async (fields) => {
-        const sent = transport.request(to, channel, Buffer.from(JSON.stringify(fields)), {
-          timeoutMs,
-          ...(call.signal !== undefined && { signal: call.signal }),
-        });
-        const { status, body } = decode(await awaitAnswer(to, call.signal, sent)) as Partial<BranchResponse>;
-        return { status: Number(status), text: JSON.stringify(body ?? {}) };
+      const sent = transport.request(to, channel, Buffer.from(JSON.stringify(request)), {
+        timeoutMs,
+        ...(call.signal !== undefined && { signal: call.signal }),
       });
-      return resultOf(to, call, answer) as Output;
+      const { status, body } = decode(await awaitAnswer(to, call.signal, sent)) as Partial<BranchResponse>;
+      return resultOf(to, call, { status: Number(status), text: JSON.stringify(body ?? {}) }) as Output;
     });
 }
 

@@ -85,20 +85,6 @@ export function encodeCall(
   return encodeFields('the call', { gid, branch, op, seq, input, outputs, caller });
 }
 
-/**
- * Sends a call to a participant without a contract. That may be older than the field `caller`, and refuse unknown fields. So if it
- * rejects the body, it gets the call once more without that field. The handlers of this package know the field, and never do.
- */
-export async function sendToAnyRelease(
-  body: Readonly<Record<string, unknown>>,
-  send: (body: Readonly<Record<string, unknown>>) => Promise<Received>,
-): Promise<Received> {
-  const answer = await send(body);
-  if (body['caller'] === undefined || ![400, 422].includes(answer.status)) return answer;
-  const isOurs = /\b(?:CALL_CONFLICT|INVALID_OPTION|CALL_TOO_LARGE): /.test(answer.text);
-  return isOurs || 'conflict' in fieldsIn(answer.text) ? answer : send({ ...body, caller: undefined });
-}
-
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
 export function resultOf(peer: string, call: BarrierCall, answer: Received): unknown {
   const { status, text } = answer;

@@ -8,7 +8,7 @@ import type { Dialect } from '@quorate/sql';
 import { RESULT_MARKS } from './state-text.js';
 
 /**
- * The parts that a store may leave out. An `input` that is left out is undefined. A store of 1.2.0 gives everything.
+ * The parts that a store may leave out. An `input` that is left out is undefined.
  * - `open-input`: the input, unless the instance has ended.
  * - `input`: every input.
  * - `values`: every input, and large results.

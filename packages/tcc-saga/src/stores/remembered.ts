@@ -3,8 +3,7 @@
  * that wakes often does not cost its whole history each time. It reads the last known text again, whose times differ if the database
  * has another history by now.
  */
-import { linesOf, type MailRange } from './mail-lines.js';
-import type { AnyStore, Transaction } from './store.js';
+import type { AnyStore } from './store.js';
 
 /** The most characters of pages that one store remembers, and the same of messages. */
 const REMEMBERED_CHARACTERS = 8_000_000;
@@ -86,17 +85,8 @@ export function remembered(store: AnyStore): {
   readonly pages: RememberedTexts;
   readonly mail: RememberedTexts;
 } {
-  const memory = memories.get(store) ?? {
+  return memories.getOrInsertComputed(store, () => ({
     pages: new RememberedTexts((id, to, from) => store.pages(id, to, from)),
-    mail: new RememberedTexts((id, to, from) => readMessages(store, { id, from, to })),
-  };
-  memories.set(store, memory);
-  return memory;
-}
-
-/** `Store.messages`, also for a store that lacks it. */
-export async function readMessages(store: AnyStore, range: MailRange, tx?: Transaction): Promise<string[]> {
-  if (store.messages !== undefined) return store.messages(range, tx);
-  const [found] = await store.find({ ids: [range.id], limit: 1 }, tx);
-  return linesOf(found?.mail ?? '').slice(range.from, range.to);
+    mail: new RememberedTexts((id, to, from) => store.messages({ id, from, to })),
+  }));
 }

@@ -13,7 +13,7 @@
  * ```
  *
  * A completed state has that form once its result is large, because its step has then moved to a page. One of another form is read
- * whole. If an edit repeats a key, the last one counts. Stored rows and earlier releases rely on these texts, so none may change.
+ * whole. If an edit repeats a key, the last one counts. Stored rows rely on these texts, so none may change.
  */
 
 /** Finds the instance with this seed. A seed is random, so no other instance has it. */

@@ -21,8 +21,8 @@ export interface DueTask {
   readonly input: unknown;
   readonly record: InstanceRecord;
   readonly queued?: boolean | undefined;
-  /** The time of its begin, by the database's clock. A store of 1.3.0 may not tell. */
-  readonly createdMs?: number;
+  /** The time of its begin, by the database's clock. */
+  readonly createdMs: number;
 }
 
 /** A task as it was read, and its line. */
@@ -38,8 +38,8 @@ export interface Front {
   readonly waiting: number;
   /** The ids of the first tasks, which are now due. */
   readonly heads: readonly string[];
-  /** The id of the first task, even if none was to be woken. A store of 1.3.0 does not tell. */
-  readonly first?: string | undefined;
+  /** The id of the first task, even if none was to be woken. */
+  readonly first: string | undefined;
   /** Whether one of the heads was still aside. */
   readonly hasWoken: boolean;
 }

@@ -344,12 +344,11 @@ describe('a participant of another team', () => {
       ),
     );
 
-  it.each([400, 422])('gets its call without the field caller after it has answered %i', async (status) => {
-    const stock = await foreign((body) =>
-      'caller' in body ? status : (effects.push(String(body['op'])), 200),
-    );
-    await reaches(await begun(KINDS.function(stock), 'lamp', 'shop'), { status: 'completed' });
-    expect(effects).toEqual(['run']);
+  it.each([400, 422])('gets one request, with its caller, if it answers %i', async (status) => {
+    const callers: unknown[] = [];
+    const stock = await foreign(({ caller }) => (callers.push(caller), status));
+    await expect(stock(callOf('order'))).rejects.toThrow(String(status));
+    expect(callers).toMatchObject([{ id: '1', saga: 'order' }]);
   });
 
   it('gets one call for each line, although they have no numbers', async () => {
@@ -504,12 +503,14 @@ describe('a choreography that is begun with a taken id and another input', () =>
   });
 });
 
-it('tells of a lost connection as fetch does, and with a code', async () => {
+it('tells of a lost connection with a code, and with the error of fetch as its cause', async () => {
   const stock = httpParticipant(await listen((request) => request.socket.destroy()));
   const error = await stock(callOf('order')).catch((thrown: unknown) => thrown);
-  expect([error instanceof TypeError, error instanceof QuorateError]).toEqual([true, true]);
-  const socket = { code: 'UND_ERR_SOCKET' };
-  expect(error).toMatchObject({ code: 'PARTICIPANT_UNREACHABLE', cause: { ...socket, cause: socket } });
+  expect([error instanceof QuorateError, error.cause instanceof TypeError]).toEqual([true, true]);
+  expect(error).toMatchObject({
+    code: 'PARTICIPANT_UNREACHABLE',
+    cause: { cause: { code: 'UND_ERR_SOCKET' } },
+  });
 });
 
 it('says where it looked for its table', async () => {

@@ -24,8 +24,8 @@ export const faults = [
   {
     what: 'a call of a saga with the id of a pruned one counts as a repetition',
     file: 'coordinator/client/pruning.ts',
-    find: 'await store.markPruned?.(last.endedMs);',
-    replace: 'await store.markPruned?.(0);',
+    find: 'await store.markPruned(last.endedMs);',
+    replace: 'await store.markPruned(0);',
     found: /without the effect|a good order was turned back/,
     ofCalls: true,
   },

@@ -155,32 +155,27 @@ describe('a request', () => {
   });
 
   it.each([
-    [1, true, 1],
-    [60_000, true, 2],
-    [1, false, 20],
-  ])(
-    'of %i characters moves to the next run with the others (postsMany: %s)',
-    async (size, postsMany, posts) => {
-      const loop = defineSaga('loop', async (s, isFirst: boolean) => {
-        if (isFirst) return s.continueAs(false);
-        for (let at = 0; at < 20; at++) (await s.receive('next')).reply(at);
-        return undefined;
-      });
-      const { start, client, runtime, store } = fleet(loop);
-      if (!postsMany) Object.assign(store, { postsMany: undefined });
-      await client.begin(loop, { id: 'it', input: true });
-      const answers = Array.from({ length: 20 }, () =>
-        sagaClient(client).request('it', 'next', 'x'.repeat(size)),
-      );
-      await runtime.advance(1);
-      const post = vi.spyOn(store, 'post');
-      start();
-      await runtime.advance(5_000);
-      expect(await Promise.all(answers)).toEqual([...answers.keys()]);
-      expect(post).toHaveBeenCalledTimes(posts);
-      expect(await store.find({ limit: 2 })).toMatchObject([{ mailCount: 20 }, { mailCount: 20 }]);
-    },
-  );
+    [1, 1],
+    [60_000, 2],
+  ])('of %i characters moves to the next run with the others', async (size, posts) => {
+    const loop = defineSaga('loop', async (s, isFirst: boolean) => {
+      if (isFirst) return s.continueAs(false);
+      for (let at = 0; at < 20; at++) (await s.receive('next')).reply(at);
+      return undefined;
+    });
+    const { start, client, runtime, store } = fleet(loop);
+    await client.begin(loop, { id: 'it', input: true });
+    const answers = Array.from({ length: 20 }, () =>
+      sagaClient(client).request('it', 'next', 'x'.repeat(size)),
+    );
+    await runtime.advance(1);
+    const post = vi.spyOn(store, 'post');
+    start();
+    await runtime.advance(5_000);
+    expect(await Promise.all(answers)).toEqual([...answers.keys()]);
+    expect(post).toHaveBeenCalledTimes(posts);
+    expect(await store.find({ limit: 2 })).toMatchObject([{ mailCount: 20 }, { mailCount: 20 }]);
+  });
 
   it('fails at its time limit, when its saga is ended by force, and for a declared saga', async () => {
     const declared = saga('declared').waitFor('add');

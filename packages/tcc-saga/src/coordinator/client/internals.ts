@@ -11,7 +11,7 @@ import type { LaterBegins } from './later-begins.js';
 import type { Observers } from './observers.js';
 import type { TaskQueues } from '../../tasks/client/task-queues.js';
 
-/** A registered symbol, because a client from the ESM build may get a coordinator from the CommonJS build. */
+/** A registered symbol, because a client may get a coordinator from another copy of this package. */
 export const INTERNALS: unique symbol = Symbol.for('@quorate/tcc-saga#coordinator');
 
 /** The parts of a coordinator that other modules of the toolkit use. */

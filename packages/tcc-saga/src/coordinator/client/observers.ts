@@ -63,7 +63,7 @@ export class Observers {
     this.#runWithCancel = byId(store, { mailIf: '"type":"cancel"', omit: 'values' });
     this.latestRun = batched((ids) => latestRuns(store, ids, { mailIf: false }));
     this.latestWithoutInput = batched((ids) => latestRuns(store, ids, { mailIf: false, omit: 'input' }));
-    this.progress = batched(async (ids) => store.progress?.read(ids));
+    this.progress = batched((ids) => store.progress.read(ids));
   }
 
   /** The steps of a run that was read, without those that were last stored before the page `from`. */

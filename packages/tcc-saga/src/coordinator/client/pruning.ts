@@ -35,7 +35,7 @@ export function pruner(
       const ids = batch.map(({ id }) => id);
       const last = batch.at(-1);
       // First the mark, so that a saga which takes one of these ids finds it.
-      if (last !== undefined) await store.markPruned?.(last.endedMs);
+      if (last !== undefined) await store.markPruned(last.endedMs);
       const count = ids.length === 0 ? 0 : await store.prune(olderThanMs, ids.length, ids);
       deleted += count;
       const next = free[ids.length];

@@ -46,18 +46,17 @@ export async function beginNextRun(
   const isLarge = backlog.to - backlog.from + (mail[0]?.earlierKeys?.length ?? 0) > SMALL_BACKLOG;
   const copied = isLarge && store.copyMail !== undefined ? backlog.to - backlog.from : 0;
   const posted = lines.slice(0, lines.length - copied);
-  for (const text of store.postsMany === true ? joined(posted) : posted)
-    await store.post(tx, next.id, text, NO_LIMIT);
+  for (const text of joined(posted)) await store.post(tx, next.id, text, NO_LIMIT);
   if (copied > 0) await store.copyMail?.(tx, backlog, next.id);
   if (!isLarge) return [];
 
   const before = mail[0]?.earlierKeys === undefined ? [] : [placeholder(undefined)];
   const waiting = mail.slice(backlog.from).flatMap(({ key, ticket }) => key ?? ticket ?? []);
-  await store.cutMail?.(tx, { id, from: before.length, to: backlog.from }, before, waiting.map(placeholder));
+  await store.cutMail(tx, { id, from: before.length, to: backlog.from }, before, waiting.map(placeholder));
   return lines;
 }
 
-/** Stands for a message that has moved on, and is not shown. A caller of 1.0.0 follows its request only if it finds the key here. */
+/** Stands for a message that has moved on, and is not shown. Its key tells a caller that its request is in the next run's backlog. */
 function placeholder(key: string | undefined): string {
   return JSON.stringify({ earlierKeys: [], key });
 }

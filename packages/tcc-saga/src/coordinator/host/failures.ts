@@ -22,7 +22,7 @@ const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
   load: 'a stored saga cannot run, and will be tried again',
 };
 
-/** A role that got its rights table by table under 1.1.0 lacks this one, and every claim reads it. */
+/** A role that got its rights table by table may lack this one, and every claim reads it. */
 const LACKS_GRANT = /denied.*saga_instance_deleted/;
 const GRANT =
   'no saga or task can start until you grant select, insert, update on saga_instance_deleted to this role';

@@ -118,7 +118,7 @@ export class History {
 function isSameInstance(claimed: ClaimedInstance, found: StoredInstance): boolean {
   const { mark } = identityOf(claimed);
   if (mark !== '') return identityOf(found).mark === mark;
-  return Math.floor(claimed.createdMs ?? found.createdMs) === Math.floor(found.createdMs);
+  return Math.floor(claimed.createdMs) === Math.floor(found.createdMs);
 }
 
 /**

@@ -26,7 +26,7 @@ import { QUEUED_MS } from '../../stores/backlog.js';
 import { identityOf } from '../../stores/identity.js';
 import { markOfLast, messageOf, readMail, readMessage, type StoredMessage } from '../../stores/mail.js';
 import { joinPages, pageCount, pagedRecord, Pager, withSteps } from '../../stores/pages.js';
-import { readMessages, remembered } from '../../stores/remembered.js';
+import { remembered } from '../../stores/remembered.js';
 import { linesOf } from '../../stores/mail-lines.js';
 import {
   type EndHook,
@@ -290,7 +290,7 @@ export class Journal implements RunDriver {
 
   /** The lines of the messages that this run does not know yet. */
   unreadMail(tx?: Transaction): Promise<string[]> {
-    return readMessages(this.#host.store, { id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
+    return this.#host.store.messages({ id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
   }
 
   /** Like `readMail`, but it tries until it succeeds or the run stops. Never rejects. */

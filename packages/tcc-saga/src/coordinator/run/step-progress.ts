@@ -58,7 +58,7 @@ export class StepProgress {
   async #write(text: string): Promise<void> {
     const { store, failures, changed } = this.#host;
     try {
-      await store.progress?.write(claimOf(this.#instance), text);
+      await store.progress.write(claimOf(this.#instance), text);
       this.#written = text;
       changed(this.#instance);
     } catch (error) {

@@ -153,8 +153,8 @@ export class HeldRuns {
 
   /** Polls for as long as there are runs, unless their renewals bring the mail just as soon. */
   #watchMail(): void {
-    const { store, runtime, failures, leaseMs } = this.#host;
-    if (this.#mailPoll !== undefined || store.mailCounts === undefined || this.#pollMs >= leaseMs / 3) return;
+    const { runtime, failures, leaseMs } = this.#host;
+    if (this.#mailPoll !== undefined || this.#pollMs >= leaseMs / 3) return;
     const poll = async (): Promise<void> => {
       await this.#pollMail().catch(failures.extraPoll);
       this.#mailPoll = undefined;
@@ -170,8 +170,8 @@ export class HeldRuns {
       (run) => run.renewable && run.nowMs() - run.instance.nowMs >= this.#pollMs / 2,
     );
     if (long.length === 0) return;
-    const counts = await store.mailCounts?.(long.map(({ id }) => id));
-    const withNews = long.filter((run) => (counts?.get(run.id) ?? 0) > run.mailCount);
+    const counts = await store.mailCounts(long.map(({ id }) => id));
+    const withNews = long.filter((run) => (counts.get(run.id) ?? 0) > run.mailCount);
     await Promise.all(withNews.map((run) => this.#deliverAfterWrite(run)));
   }
 

@@ -1,7 +1,6 @@
 import { errorCode } from '@quorate/runtime';
 import { detached, isOutage } from '@quorate/runtime/internal';
 import { afterBlanks, mailOf } from '../../stores/mail-lines.js';
-import { readMessages } from '../../stores/remembered.js';
 import { NO_LIMIT } from '../../stores/store.js';
 import type { RunHost } from '../host/run-host.js';
 import type { Run } from '../run/run.js';
@@ -63,7 +62,7 @@ export class LockedLeases {
   /** A renewal that skips the row may not bring its mail. */
   async #deliverMail(run: Run, sentAt: number): Promise<void> {
     const { id, mailCount: from } = run;
-    const lines = await readMessages(this.#host.store, { id, from, to: NO_LIMIT });
+    const lines = await this.#host.store.messages({ id, from, to: NO_LIMIT });
     if (lines.length > 0 && run.hasLease())
       run.onRenewal({ id, renewed: false, lost: false, mail: afterBlanks(from, mailOf(lines)) }, sentAt);
   }

@@ -52,13 +52,13 @@ export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
         .filter(
           (row) =>
             row.endedMs === undefined &&
-            (change === 'park' ? KINDS.queued(row, nowMs) : row.owner === undefined) &&
-            (change !== 'start-deadline' || row.nextRunMs <= nowMs),
+            (change === 'park'
+              ? KINDS.queued(row, nowMs)
+              : row.owner === undefined && row.nextRunMs <= nowMs),
         );
       for (const row of free) {
-        if (change === 'wake') row.nextRunMs = Math.min(row.nextRunMs, nowMs);
-        else row.deadlineMs ??= nowMs + row.limitMs;
-        if (change === 'park') row.nextRunMs = Math.min(row.deadlineMs ?? Infinity, nowMs + QUEUED_MS);
+        row.deadlineMs ??= nowMs + row.limitMs;
+        if (change === 'park') row.nextRunMs = Math.min(row.deadlineMs, nowMs + QUEUED_MS);
       }
       return Promise.resolve(free.length);
     },
@@ -74,8 +74,7 @@ export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
 
 /** The buckets of the store with these rows. */
 export function memoryBuckets(rows: Rows, runtime: Runtime): LimitStore {
-  const states = bucketsByStore.get(rows) ?? new Map<string, BucketState>();
-  bucketsByStore.set(rows, states);
+  const states = bucketsByStore.getOrInsertComputed(rows, () => new Map());
   return {
     change: (_ids, clock, change) =>
       Promise.resolve(change({ states, askedAt: clock(), now: runtime.now() })),

@@ -1,7 +1,7 @@
 /** The queues of tasks in memory. */
 import { read, type Row } from './memory-rows.js';
 import type { BeginRow } from '../store.js';
-import type { QueuesWithTable } from '../task-table.js';
+import type { Queues } from '../queues.js';
 
 const pausedByStore = new WeakMap<object, Set<string>>();
 
@@ -15,8 +15,8 @@ export function pausedIn(rows: Map<string, Row>): Set<string> {
 /** `Store.queues` over these rows. */
 export function memoryQueues<Tx>(
   rows: Map<string, Row>,
-  store: Pick<QueuesWithTable<Tx>, 'table' | 'transaction'> & { readonly insert: (row: BeginRow) => boolean },
-): QueuesWithTable<Tx> {
+  store: Pick<Queues<Tx>, 'table' | 'transaction'> & { readonly insert: (row: BeginRow) => boolean },
+): Queues<Tx> {
   const isWaiting = (row: Row | undefined, definition: string): boolean =>
     row?.definition === definition && row.endedMs === undefined && row.owner === undefined;
   return {

@@ -99,7 +99,10 @@ export function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow[
   return isKnown && row.owner === owner && row.mail.includes(lastMessage);
 }
 
-export function read(row: Row, omit?: Omission): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+export function read(
+  row: Row,
+  omit?: Omission,
+): Omit<ClaimedInstance, 'fence' | 'createdMs' | 'nowMs' | 'remainingMs'> {
   const { id, definition, version, shape, attempts, mail, mailCount, queued } = row;
   const hasInput = omit === undefined || (omit === 'open-input' && row.endedMs !== undefined);
   const input: unknown = hasInput ? JSON.parse(row.input) : undefined;

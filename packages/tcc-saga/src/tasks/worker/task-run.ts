@@ -154,7 +154,7 @@ export class TaskRun implements SagaDriver {
           () => (taken.signal = control.signal),
           progress,
         );
-        Object.assign(context, { isLastAttempt, createdAt: new Date(run.instance.createdMs ?? NaN) });
+        Object.assign(context, { isLastAttempt, createdAt: new Date(run.instance.createdMs) });
         const returned = await lender.during(() => settings.call(context as never));
         const result = {
           outcome: 'succeeded',
