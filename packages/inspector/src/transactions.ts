@@ -35,7 +35,7 @@ export function transactionPanel(
   let seenAt = new Map<string, Date>();
 
   async function read(): Promise<Prepared[]> {
-    const { listInDoubt } = await import('./panels/in-doubt.js');
+    const { listInDoubt } = await import('@quorate/atomic-commit/in-doubt');
     const all = new Map<string, Prepared>();
     for (const db of databases)
       for (const one of await listInDoubt(db, decisions)) {
@@ -81,7 +81,7 @@ export function transactionPanel(
         title: 'finish as decided',
         warning: 'Each is committed or rolled back, as its recorded decision says.',
         async run(id) {
-          const { finishAsDecided } = await import('./panels/in-doubt.js');
+          const { finishAsDecided } = await import('@quorate/atomic-commit/in-doubt');
           // Its manager may have finished it meanwhile.
           const found = await find(id);
           if (found !== undefined) await finishAsDecided(found.db, id, decisions);
