@@ -10,7 +10,7 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import {
-  BasicTracerProvider,
+  TracerProvider,
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
@@ -24,7 +24,9 @@ export class Recorder implements AsyncDisposable {
     exporter: this.#metrics,
     exportIntervalMillis: 2 ** 31 - 1,
   });
-  readonly tracers = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(this.#spans)] });
+  readonly tracers = new TracerProvider({
+    spanProcessors: [new SimpleSpanProcessor({ exporter: this.#spans })],
+  });
   readonly meters = new MeterProvider({ readers: [this.#reader] });
 
   constructor() {
