@@ -212,9 +212,9 @@ it('a request that a plain wait takes fails at once', async () => {
   expect(await answer).toBe('NO_REPLY');
 });
 
-it('the error of a bare function in place of a step says how the saga goes on', async () => {
+it('the error of a bare function in place of a step says how the saga continues', async () => {
   const { after } = await begin((s) => s.step('charge', (() => 1) as never));
-  expect((await after(100)).error).toMatch(/^INVALID_OPTION.*run: .*deploy.*goes on/);
+  expect((await after(100)).error).toMatch(/^INVALID_OPTION.*run: .*deploy.*continues by itself/);
 });
 
 describe('a child', () => {
