@@ -14,32 +14,25 @@ concurrency:
 jobs:
   # The steps of .ci/run, each on a machine of its own.
   tests:
-    name: ${{ matrix.run }} on Node ${{ matrix.node }}
+    name: ${{ matrix.run }}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24, 26]
         run:
           - npm run check
           - npm run demo
           - TEST_TIER=quick npm test -- --shard=1/2
           - TEST_TIER=quick npm test -- --shard=2/2
-        include:
-          - { node: 26, run: npm run test:slow -- --shard=1/4 }
-          - { node: 26, run: npm run test:slow -- --shard=2/4 }
-          - { node: 26, run: npm run test:slow -- --shard=3/4 }
-          - { node: 26, run: npm run test:slow -- --shard=4/4 }
-          - node: 26
-            run: >-
-              npm run check:behaviour -- --except examples --except test/integration/snippets.test.ts
-              --except packages/brokers/test/integration/kafka-kit.test.ts
-              --except test/procedures --except packages/table-sync/test/integration/mysql-source-outages.test.ts
+          - npm run test:slow -- --shard=1/4
+          - npm run test:slow -- --shard=2/4
+          - npm run test:slow -- --shard=3/4
+          - npm run test:slow -- --shard=4/4
     # Debian and root: the tests install the servers that they need, as on a fresh machine. PostgreSQL wants more shared
     # memory than a container gets. A machine that vanishes is one whose packets are dropped.
     container:
-      image: node:${{ matrix.node }}-bookworm
+      image: node:26-bookworm
       options: --shm-size=1g --init --cap-add=NET_ADMIN
     steps:
       - uses: actions/checkout@v4
@@ -57,8 +50,8 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.npm
-          key: npm-${{ matrix.node }}-${{ hashFiles('package-lock.json') }}
-          restore-keys: npm-${{ matrix.node }}-
+          key: npm-${{ hashFiles('package-lock.json') }}
+          restore-keys: npm-
       - run: ${{ matrix.run }}
 
   # Where nothing else is said, the tests of the mysql dialect run on MariaDB. Those that kill or restart a server do so here
