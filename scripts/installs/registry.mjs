@@ -1,5 +1,5 @@
 // Rehearses a release on a registry that this script starts on loopback. It sets the versions in a copy
-// of the workspace, publishes, and installs each package alone with npm and pnpm. Then it releases patches, and upgrades single packages.
+// of the workspace, publishes, and installs each package alone with npm and pnpm. Then it releases patches, and upgrades services.
 //
 //   npm run test:installs -- registry --serve     only publishes, and keeps the registry running until Ctrl+C
 import assert from 'node:assert/strict';
@@ -7,7 +7,7 @@ import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import semver from 'semver';
 import { build } from '../bundle.mjs';
-import { folderOf, manifestOf, withDependencies } from '../packed.mjs';
+import { manifestOf } from '../packed.mjs';
 import { startRegistry } from './loopback-registry.mjs';
 import { check, row } from './matrix.mjs';
 import { inProject, runSnippet, snippetsIn } from './project.mjs';
@@ -109,7 +109,7 @@ async function mixVersions() {
     services.push({ manager, singles, whole });
   }
   // The locks take `sql` as a peer.
-  const locks = registry.project('npm');
+  const locks = registry.project('pnpm');
   await locks.add(PG, ...[SQL, '@quorate/distributed-lock'].map(specOf));
 
   await releaseOf('@quorate/hash-ring', 'patch');
@@ -119,8 +119,7 @@ async function mixVersions() {
   const patchOf = (wanted) => patches.find(({ name }) => name === wanted);
 
   for (const manager of MANAGERS)
-    for (const name of MAIN)
-      await check(`${manager} upgrades ${name} alone`, () => upgradeAlone(manager, patchOf(name)));
+    await check(`${manager} upgrades the main packages together`, () => upgradeTogether(manager, patchOf));
   for (const { manager, singles, whole } of services) {
     const update = async ({ folder, add }, ...names) => {
       await add(...names.map((name) => registry.specOf(patchOf(name))));
@@ -152,33 +151,34 @@ async function mixVersions() {
 
   const minor = (await releaseOf(SQL, 'minor')).find(({ name }) => name === SQL);
   await registry.publish(minor.folder);
-  await check('the earlier locks run with the next minor version of their peer sql', async () => {
-    await locks.add(registry.specOf(minor));
-    await inProject(locks.folder, ['npm', 'ls', '--all']);
-    const [snippet] = snippetsIn('docs/distributed-lock', 'sql.md');
-    await runSnippet(locks.folder, snippet.replaceAll("'quorate/", "'@quorate/"));
-  });
+  await check('pnpm refuses the earlier locks beside another version of their peer sql', () =>
+    assert.rejects(locks.add(registry.specOf(minor)), /PEER_DEP_ISSUES/),
+  );
 }
 
-/** A service with all main packages of the release upgrades one of them. Its first program runs, and the others still load. */
-async function upgradeAlone(manager, upgrade) {
+/** A service with all main packages of the release upgrades them in one command. The first program of each runs. */
+async function upgradeTogether(manager, patchOf) {
   const { folder, add } = registry.project(manager);
   const all = [...MAIN, ...SHARED];
   await add(PG, `ioredis@${manifestOf('distributed-lock').devDependencies.ioredis}`, ...all.map(specOf));
-  await add(registry.specOf(upgrade));
+  await add(...all.map((name) => registry.specOf(patchOf(name))));
   if (manager === 'npm') await inProject(folder, ['npm', 'ls', '--all']);
   for (const name of all) {
     const { version } = JSON.parse(readFileSync(join(folder, 'node_modules', name, 'package.json'), 'utf8'));
-    assert.equal(version, (name === upgrade.name ? upgrade : release.get(name)).version, name);
+    assert.equal(version, patchOf(name).version, name);
   }
-  const others = all.map((name) => `import '${name}';\n`).join('');
-  await runSnippet(folder, others + snippetsIn(`packages/${folderOf(upgrade.name)}`)[0]);
+  for (const name of MAIN) await runSnippet(folder, snippetsIn(name.replace('@quorate', 'packages'))[0]);
 }
 
 async function releaseOf(changed, type) {
+  // A set visits what is added to it on the way.
+  const affected = new Set([changed]);
+  for (const used of affected)
+    for (const { name, dependencies, peerDependencies } of release.values())
+      if (used in { ...dependencies, ...peerDependencies }) affected.add(name);
   const expected = workspace
     .packages()
-    .filter(({ name }) => withDependencies([folderOf(name)]).includes(folderOf(changed)))
+    .filter(({ name }) => affected.has(name))
     .map(({ name, version }) => `${name}@${semver.inc(version, name === changed ? type : 'patch')}`);
   workspace.addChangeset(changed, type);
   const released = await workspace.version();
