@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { manifestOf, root, withDependencies } from '../packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
-const MAX_INSTALL_KB = 8_500;
+const MAX_INSTALL_KB = 5_500;
 /** Packages with a limit of their own. `quorate` brings nearly all the others. */
-export const OWN_MAX_KB = { quorate: 19_000, outbox: 4_500, 'tcc-saga': 4_800 };
+export const OWN_MAX_KB = { quorate: 11_000, outbox: 2_600, 'tcc-saga': 2_800 };
 
 /** Prints the sizes, from npm's descriptions of the tarballs of the packages `names`. Throws if an install is too large. */
 export function checkSizes(names, tarballs) {
