@@ -12,7 +12,7 @@ import { inProject, newProject } from './installs/project.mjs';
 import { root } from './packed.mjs';
 
 const CLIENTS = {
-  platformatic: '@platformatic/kafka@2.15.0',
+  platformatic: '@platformatic/kafka@2.20.0',
   confluent: '@confluentinc/kafka-javascript@1.11.1',
 };
 const KIT = 'packages/brokers/test/integration/kafka-kit.test.ts';

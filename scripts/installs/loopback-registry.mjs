@@ -10,8 +10,7 @@ import { join } from 'node:path';
 import { run } from '../packed.mjs';
 import { inProject, install, newProject } from './project.mjs';
 
-/** Versions that run on Node 20. */
-const TOOLS = ['verdaccio@6.8.0', 'pnpm@10.34.9'];
+const TOOLS = ['verdaccio@6.10.4', 'pnpm@12.31.0'];
 
 /** Installs Verdaccio and pnpm into a temporary folder, and starts the registry on a free port. */
 export async function startRegistry() {

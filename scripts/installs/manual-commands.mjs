@@ -31,9 +31,7 @@ function commandsOf(markdown) {
 }
 
 const project = newProject({ type: 'module' });
-await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6', 'amqplib@2');
-// This driver needs its install script, so the workspace's copy is linked.
-await install(project, join(root, 'node_modules/better-sqlite3'));
+await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6', 'amqplib@2', 'better-sqlite3@13');
 
 const [postgres, redis, rabbitmq, mysql] = await Promise.all([
   isolated('postgres'),

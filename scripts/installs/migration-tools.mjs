@@ -6,16 +6,15 @@ import { join } from 'node:path';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { freshDatabase } from '@quorate/testing';
 import { main } from 'quorate/cli';
-import { root } from '../packed.mjs';
 import { row } from './matrix.mjs';
 import { inProject, install, newProject } from './project.mjs';
 
 /** Prisma 7 downloads its schema engine from outside npm. Version 6 has one in WebAssembly, for PostgreSQL and SQLite. */
 const TOOLS = [
-  ...['drizzle-kit@0.31', 'drizzle-orm@0.45', 'typeorm@1', 'knex@3', 'kysely@0.28'],
+  ...['drizzle-kit@0.31', 'drizzle-orm@0.45', 'typeorm@1', 'knex@3', 'kysely@0.29'],
   ...['prisma@6.19', '@prisma/adapter-pg@7.10', '@prisma/adapter-libsql@6.19'],
-  ...['core', 'postgresql', 'mariadb', 'libsql', 'migrations'].map((name) => `@mikro-orm/${name}@6.6.16`),
-  ...['pg@8', 'mysql2@3', '@libsql/client'],
+  ...['core', 'postgresql', 'mariadb', 'libsql', 'migrations'].map((name) => `@mikro-orm/${name}@7`),
+  ...['pg@8', 'mysql2@3', 'better-sqlite3@13', '@libsql/client'],
 ];
 
 /**
@@ -64,8 +63,6 @@ cpSync(join(import.meta.dirname, 'programs/migration-tools'), project, { recursi
 async function installTools() {
   const folder = newProject({ type: 'module' });
   await install(folder, ...TOOLS);
-  // This driver needs its install script, so the workspace's copy is linked.
-  await install(folder, '--legacy-peer-deps', join(root, 'node_modules/better-sqlite3'));
   return folder;
 }
 

@@ -92,12 +92,12 @@ const TOOLS = {
       ...(hasSetting && { schemaGenerator: setting }),
     });
     if (command === 'migration:create') {
-      await orm.migrator.createMigration();
+      await orm.migrator.create();
       const [file] = readdirSync('migrations').filter((name) => name.endsWith('.js'));
       const [up] = readFileSync(join('migrations', file), 'utf8').split('async down');
       if (/drop .*quorate/.test(up)) console.log('OFFERS TO DROP');
-      else await orm.schema.updateSchema({ safe: true });
-    } else await orm.schema.updateSchema();
+      else await orm.schema.update({ safe: true });
+    } else await orm.schema.update();
     await orm.close();
   },
 
@@ -134,7 +134,8 @@ const TOOLS = {
   },
 
   async kysely() {
-    const { Kysely, Migrator, MysqlDialect, PostgresDialect, sql, SqliteDialect } = await import('kysely');
+    const { Kysely, MysqlDialect, PostgresDialect, sql, SqliteDialect } = await import('kysely');
+    const { Migrator } = await import('kysely/migration');
     const dialects = {
       postgres: async () =>
         new PostgresDialect({ pool: new (await import('pg')).Pool({ connectionString: url }) }),
