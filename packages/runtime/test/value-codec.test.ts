@@ -1,7 +1,7 @@
 import { InvalidOptionError, seededRandom } from '@quorate/runtime';
 import { UnstorableValueError, ValueCodec } from '@quorate/runtime/internal';
 import { SuperJSON } from 'superjson';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 const codec = new ValueCodec(new SuperJSON());
 const again = (value: unknown) => codec.parse(codec.stringify('it', value));
@@ -11,7 +11,7 @@ const PLAIN = [null, true, 0, -0.5, '', ' \t\n', '\0 \ud800 😀'];
 const CHANGED = [NaN, -Infinity, -0, new Date(5), new Date(NaN), Buffer.of(0, 255), new URL('http://a/b')];
 const OTHERS = [
   ...[undefined, 2n ** 70n, /a\/b/giu, Uint8Array.of(1), Float64Array.of(NaN, -0, 0.1)],
-  ...[BigInt64Array.of(-1n), Uint8Array.of(7).buffer],
+  ...[BigInt64Array.of(-1n), Uint8Array.of(7).buffer, Float16Array.of(NaN, -0, -Infinity, 0.1)],
 ];
 const KEYS = [
   'a',
@@ -102,4 +102,30 @@ it('refuses what is no data, or too much, and notes that do not fit', () => {
   expect(() => codec.encode('the result', cycle)).toThrow(/the result must be .*contains itself/);
   expect(() => codec.decode(1e9, [['typed-array', 'Float64Array']])).toThrow(InvalidOptionError);
   expect(() => codec.decode({ length: 1e9 }, [['custom', 'Float64Array']])).toThrow('array');
+});
+
+it('keeps every typed array of the language', () => {
+  const TypedArray = Object.getPrototypeOf(Uint8Array);
+  const types = Object.getOwnPropertyNames(globalThis)
+    .filter((name) => name.endsWith('Array'))
+    .map((name) => globalThis[name])
+    .filter((type) => type.prototype instanceof TypedArray);
+  expect(types).toContain(Float16Array);
+  for (const type of types) expect(again(type.from(['1', '7']))).toStrictEqual(type.from(['1', '7']));
+});
+
+it('reads a Float16Array as 1.6.0 stored it', () => {
+  const note = [['typed-array', 'Float16Array']];
+  expect(codec.decode([0.5, null, 0.0999755859375], note)).toStrictEqual(Float16Array.of(0.5, NaN, 0.1));
+  expect(
+    codec.decode({ 'a.b': [1], m: [[1, [2]]] }, { 'a%2eb': note, m: ['map', { '0.1': note }] }),
+  ).toStrictEqual({ 'a.b': Float16Array.of(1), m: new Map([[1, Float16Array.of(2)]]) });
+  expect(() => codec.decode(1e9, note)).toThrow('array');
+});
+
+it('works where there is no Float16Array', () => {
+  vi.stubGlobal('Float16Array', undefined);
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const older = new ValueCodec(new SuperJSON());
+  expect(older.parse(older.stringify('it', Float32Array.of(1)))).toStrictEqual(Float32Array.of(1));
 });
