@@ -1,10 +1,14 @@
+import { inspect } from 'node:util';
 import * as fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
-import { asError, describeError, errorCode, QuorateError } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { addRedaction, asError, describeError, errorCode, QuorateError } from '@quorate/runtime';
+import { describeValue, isOutage, redacted, stackTraceOf } from '@quorate/runtime/internal';
 
 const circular = new Error('first');
 circular.cause = new Error('second', { cause: circular });
+
+const selfSuppressing = new SuppressedError(undefined, undefined);
+selfSuppressing.error = selfSuppressing.suppressed = selfSuppressing;
 
 function throws(): never {
   throw new Error('a trap');
@@ -25,6 +29,8 @@ const odd: readonly unknown[] = [
   hostile,
   revoked,
   circular,
+  selfSuppressing,
+  new SuppressedError(hostile, revoked),
   Object.create(null),
   Object.create(hostile),
   Object.assign(new Error(), { message: undefined }),
@@ -111,5 +117,42 @@ describe('whatever is thrown', () => {
     expect(errorCode(new QuorateError('NO_ROOM', 'full'))).toBe('NO_ROOM');
     expect(errorCode({ code: 11 })).toBeUndefined();
     expect(errorCode(undefined)).toBeUndefined();
+  });
+});
+
+describe.each([
+  [
+    'of the language',
+    (error: unknown, suppressed: unknown) => new SuppressedError(error, suppressed, 'both'),
+  ],
+  [
+    'of a compiler',
+    (error: unknown, suppressed: unknown) =>
+      Object.assign(new Error('both'), { name: 'SuppressedError', error, suppressed }),
+  ],
+])('a SuppressedError %s', (_, suppress) => {
+  const own = Object.assign(new Error('ann is refused'), { code: 'ECONNREFUSED' });
+  const thrown = suppress(new Error('no socket'), own);
+
+  it('is described by both errors, and classified by that of the block', () => {
+    expect(describeError(thrown)).toBe('ann is refused (its clean-up failed too: no socket)');
+    expect([errorCode(thrown), isOutage(thrown)]).toEqual(['ECONNREFUSED', true]);
+    expect(isOutage(new Error('wrapped', { cause: thrown }))).toBe(true);
+    expect(isOutage(suppress(own, new Error('a bug')))).toBe(false);
+    expect(stackTraceOf(thrown)).toBe(stackTraceOf(own));
+  });
+
+  it('keeps the error of the block behind any number of clean-ups', () => {
+    let nested: unknown = own;
+    for (let count = 0; count < 100; count++) nested = suppress(new Error('no socket'), nested);
+    expect(describeError(nested)).toBe(describeError(thrown));
+  });
+
+  it('keeps both errors through redaction, and shows no password of either', () => {
+    onTestFinished(addRedaction((text) => text.replaceAll('ann', '…')));
+    expect(describeError(redacted(thrown))).toBe('… is refused (its clean-up failed too: no socket)');
+    const login = () => Object.assign(new Error('no'), { command: { name: 'auth', args: ['secret'] } });
+    const { cause } = new QuorateError('FAILED', 'no', { cause: suppress(login(), login()) });
+    expect(inspect(cause, { showHidden: true, depth: 5 })).not.toContain('secret');
   });
 });

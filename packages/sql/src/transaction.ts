@@ -11,7 +11,7 @@ import {
   type SpanOptions,
   withSpan,
 } from '@quorate/runtime';
-import { backoffOptions, withDeadline } from '@quorate/runtime/internal';
+import { backoffOptions, withDeadline, unsuppressed } from '@quorate/runtime/internal';
 import { type Call, OpenCalls } from './calls/open-calls.js';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
@@ -47,7 +47,7 @@ export async function runTransaction<T>(
       attempts: retries + 1,
       minMs,
       maxMs,
-      retryable: (error) => isRetryable(error) && !(error instanceof UnknownOutcomeError),
+      retryable: (error) => isRetryable(error) && !(unsuppressed(error) instanceof UnknownOutcomeError),
       signal: options.signal,
     },
   );

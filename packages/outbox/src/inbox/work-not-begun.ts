@@ -1,6 +1,6 @@
 /** Tells a handler that got no connection from one that failed. The first is our trouble, and costs its message no attempt. */
 import { DeadlineError, InvalidOptionError, linkSignals } from '@quorate/runtime';
-import { isObject } from '@quorate/runtime/internal';
+import { isObject, unsuppressed } from '@quorate/runtime/internal';
 import {
   type Dialect,
   mysqlErrorNumber,
@@ -72,11 +72,11 @@ export function markNotBegun(error: object): void {
 
 /** Whether a handler's error, or one of its causes, says that the database gave it no connection. */
 export function neverBegan(error: unknown): boolean {
-  let cause = error;
+  let cause = unsuppressed(error);
   for (let depth = 0; depth < MAX_CAUSES && isObject(cause); depth++) {
     if (NOT_BEGUN in cause || sqlStateOf(cause) === POSTGRES_FULL || MYSQL_FULL.has(mysqlErrorNumber(cause)))
       return true;
-    cause = (cause as { readonly cause?: unknown }).cause;
+    cause = unsuppressed((cause as { readonly cause?: unknown }).cause);
   }
   return false;
 }

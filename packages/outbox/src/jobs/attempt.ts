@@ -16,6 +16,7 @@ import {
   holdLease,
   settleWithin,
   stackTraceOf,
+  unsuppressed,
 } from '@quorate/runtime/internal';
 import { OutboxError } from '../errors.js';
 import { NonRetryableError, RetryAfterError, SkipTickError } from '../retry-errors.js';
@@ -116,9 +117,10 @@ export async function attempt(
   return outcome;
 }
 
-function outcomeOf(error: unknown): Outcome {
+function outcomeOf(thrown: unknown): Outcome {
+  const error = unsuppressed(thrown);
   if (error instanceof SkipTickError) return { is: 'skipped', reason: reasonOf(error.reason) };
-  const reason = reasonOf(error);
+  const reason = reasonOf(thrown);
   if (errorCode(error) === 'JOB_INTERRUPTED') return { is: 'lost', reason };
   const stack = stackTraceOf(error);
   if (error instanceof NonRetryableError) return { is: 'failed', reason, stack, delayMs: Infinity };

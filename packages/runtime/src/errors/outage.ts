@@ -1,4 +1,4 @@
-import { errorCode, isError } from './thrown-values.js';
+import { errorCode, isError, unsuppressed } from './thrown-values.js';
 
 /**
  * Codes of sockets, of deadlines and of clients; and the SQLSTATEs for a lost connection, a lack of resources, and a server that
@@ -22,15 +22,15 @@ const MAX_CAUSES = 8;
 
 /** Whether an error, or one of its causes, says that one connection was closed. Another connection may well work. */
 export function isConnectionLoss(error: unknown): boolean {
-  let cause = error;
-  for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++, cause = cause.cause)
+  let cause = unsuppressed(error);
+  for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++, cause = unsuppressed(cause.cause))
     if (LOST.codes.test(errorCode(cause) ?? '') || LOST.messages.test(cause.message)) return true;
   return false;
 }
 
 /** Whether an error, or one of its causes, says that a server cannot be reached at the moment. */
 export function isOutage(error: unknown): boolean {
-  let cause = error;
+  let cause = unsuppressed(error);
   try {
     for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++) {
       if (CODES.test(errorCode(cause) ?? '') || MESSAGES.test(cause.message)) return true;
@@ -39,7 +39,7 @@ export function isOutage(error: unknown): boolean {
         MONGODB_CODES.test((cause as { codeName?: string }).codeName ?? '')
       )
         return true;
-      cause = cause.cause;
+      cause = unsuppressed(cause.cause);
     }
   } catch {
     // A value that throws when it is read comes from no driver.

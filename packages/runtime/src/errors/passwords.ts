@@ -62,6 +62,9 @@ function maskAfter(name: string, password: string, text: string): string {
 interface ClientError {
   readonly code?: unknown;
   readonly cause?: unknown;
+  /** The two errors of a `SuppressedError`. */
+  readonly error?: unknown;
+  readonly suppressed?: unknown;
   input?: unknown;
   command?: { readonly name?: unknown; readonly args?: unknown };
 }
@@ -75,7 +78,9 @@ export function maskClientError(thrown: unknown, causesLeft = 4): void {
       error.input = withoutPasswordsOf([error.input], error.input);
     const { name, args } = error.command ?? {};
     if ((name === 'auth' || name === 'hello') && Array.isArray(args)) error.command = { name, args: [MASK] };
-    if (causesLeft > 0) maskClientError(error.cause, causesLeft - 1);
+    if (causesLeft > 0)
+      for (const inner of [error.cause, error.error, error.suppressed])
+        maskClientError(inner, causesLeft - 1);
   } catch {
     // A frozen object or a getter is no error of these clients.
   }

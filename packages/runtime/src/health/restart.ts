@@ -1,5 +1,5 @@
 import { isOutage } from '../errors/outage.js';
-import { errorCode, isError } from '../errors/thrown-values.js';
+import { errorCode, isError, unsuppressed } from '../errors/thrown-values.js';
 import type { Health } from './health.js';
 
 /** A refused login, and a server that has become a standby: in PostgreSQL, in MySQL, and as the first word of a reply of Redis. */
@@ -16,10 +16,10 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
   if (retrying === false) return true;
   if (isOutage(lastError)) return false;
   if (retrying !== true) return true;
-  let cause: unknown = lastError;
+  let cause = unsuppressed(lastError);
   for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++) {
     if (isBug(cause) || CODES.test(errorCode(cause) ?? '') || REPLIES.test(cause.message)) return true;
-    cause = cause.cause;
+    cause = unsuppressed(cause.cause);
   }
   return false;
 }

@@ -1,5 +1,5 @@
 /** The user's hook that hides personal data from the inspector, the commands, the logs and the spans. */
-import { describeError, errorCode, isError } from '../errors/thrown-values.js';
+import { describeError, errorCode, isError, isSuppressedError } from '../errors/thrown-values.js';
 import { processWide } from '../process-wide.js';
 import { isDate, isMap, isSet } from '../values/built-ins.js';
 import { functionOption } from '../values/options.js';
@@ -54,6 +54,8 @@ function copyOf(value: unknown, field: string | undefined, path: readonly unknow
       textOf(message || describeError(value)),
       cause === undefined ? {} : { cause: copy(cause) },
     );
+    if (isSuppressedError(value))
+      Object.assign(error, { error: copy(value.error), suppressed: copy(value.suppressed) });
     return Object.assign(error, { name, stack: copy(stack) }, errorCode(value) && { code: errorCode(value) });
   }
   const { toJSON } = value as { readonly toJSON?: unknown };

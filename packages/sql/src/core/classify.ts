@@ -1,3 +1,4 @@
+import { unsuppressed } from '@quorate/runtime/internal';
 import { sqliteState } from './sqlite-errors.js';
 
 /**
@@ -15,10 +16,10 @@ const MAX_CAUSES = 16;
 
 /** The error and its causes, the outermost first. */
 function* chain(error: unknown): Generator<object> {
-  let current = error;
+  let current = unsuppressed(error);
   for (let depth = 0; depth < MAX_CAUSES && typeof current === 'object' && current !== null; depth++) {
     yield current;
-    current = read(read(current, 'meta'), 'driverAdapterError') ?? read(current, 'cause');
+    current = unsuppressed(read(read(current, 'meta'), 'driverAdapterError') ?? read(current, 'cause'));
   }
 }
 

@@ -1,6 +1,6 @@
 /** The errors that decide how a call is repeated. Each is found anywhere in the chain of causes, because users wrap errors. */
 import { describeError, errorCode, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
-import { isError } from '@quorate/runtime/internal';
+import { isError, unsuppressed } from '@quorate/runtime/internal';
 import { isReadOnlyServer } from '@quorate/sql';
 import { isForbiddenWrite } from '@quorate/sql/internal';
 import type { CallList, Conflict } from '../core/call.js';
@@ -150,12 +150,12 @@ export function conflictIn(error: unknown): CallConflictError | undefined {
 
 /** An error, its causes, and the members of each `AggregateError` among them. */
 export function causesOf(error: unknown): unknown[] {
-  const found = [error];
+  const found = [unsuppressed(error)];
   try {
     for (const one of found) {
       const { cause, errors } = (one ?? {}) as { cause?: unknown; errors?: unknown };
       const next = [
-        ...(cause === undefined ? [] : [cause]),
+        ...(cause === undefined ? [] : [unsuppressed(cause)]),
         ...(Array.isArray(errors) ? (errors as unknown[]) : []),
       ];
       found.push(...next.slice(0, MAX_CAUSES - found.length));

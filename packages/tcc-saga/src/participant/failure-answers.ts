@@ -6,7 +6,7 @@ import {
   RetryAfterError,
   traceHeaders,
 } from '@quorate/runtime';
-import { stackTraceOf } from '@quorate/runtime/internal';
+import { stackTraceOf, unsuppressed } from '@quorate/runtime/internal';
 import { isUnreachable, UnreachableError } from './error-kinds.js';
 import { isUnanswered } from './unanswered.js';
 
@@ -35,9 +35,10 @@ function isOutage(error: unknown): boolean {
 }
 
 /** The answer to a call whose work has thrown. The caller always learns whether and when to try again. */
-export function failureAnswer(error: unknown, isExposed: boolean): Answer {
+export function failureAnswer(thrown: unknown, isExposed: boolean): Answer {
+  const error = unsuppressed(thrown);
   const told = isExposed
-    ? { failure: describeError(error, 600), stack: stackTraceOf(error) }
+    ? { failure: describeError(thrown, 600), stack: stackTraceOf(error) }
     : { failure: HIDDEN };
   if (error instanceof NonRetryableError) return { status: 500, body: { ...told, retryable: false } };
   if (error instanceof RetryAfterError)
@@ -49,9 +50,10 @@ export function failureAnswer(error: unknown, isExposed: boolean): Answer {
 }
 
 /** Answers the errors that say when to try again, without their messages. All others are left to the web framework. */
-export function answerOrThrow(error: unknown): Answer {
+export function answerOrThrow(thrown: unknown): Answer {
+  const error = unsuppressed(thrown);
   const isChosen = error instanceof NonRetryableError || error instanceof RetryAfterError;
-  if (!isChosen && !isOutage(error)) throw error;
+  if (!isChosen && !isOutage(error)) throw thrown;
   const { status, body } = failureAnswer(error, false);
   const failure = isChosen ? `its work threw ${error.name}` : 'it cannot reach a server that it needs';
   return { status, body: { ...body, failure } };

@@ -15,7 +15,7 @@ import {
   systemRuntime,
   withSpan,
 } from '@quorate/runtime';
-import { describeValue, HealthTracker, validate } from '@quorate/runtime/internal';
+import { describeValue, HealthTracker, validate, unsuppressed } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
 import { without } from '../core/saga.js';
@@ -191,7 +191,8 @@ export function serveParticipant<Sent, Input, Result, Output, Tx>(
 /** Whether an error is the work's considered answer, and says nothing about its health. */
 function isAnswer(op: BarrierOp, error: unknown): boolean {
   if (error instanceof OtherListError) return true;
-  if (error instanceof RetryAfterError) return !error.usesAttempt;
+  const own = unsuppressed(error);
+  if (own instanceof RetryAfterError) return !own.usesAttempt;
   return undoOf(op) !== undefined && isRefusal(error, false);
 }
 

@@ -11,6 +11,7 @@
  * message, until a call fails. A message may be in only one such batch that fails, so that a poison message still ends up alone.
  */
 import type { RetryAfterError } from '@quorate/runtime';
+import { unsuppressed } from '@quorate/runtime/internal';
 import { BatchItemError } from '../../errors.js';
 import { SEQUENCE_HEADER } from '../../messages/key-gaps.js';
 import { KEYED_HEADER } from '../../messages/keyed.js';
@@ -153,9 +154,10 @@ export class Batches<T extends object> {
 
 /** The message of a batch that an error names, if any. */
 export function namedBy<T extends object>(
-  error: unknown,
+  thrown: unknown,
   batch: readonly Fetched<T>[],
 ): Fetched<T> | undefined {
+  const error = unsuppressed(thrown);
   if (!(error instanceof BatchItemError)) return undefined;
   return batch.find(({ key, seq }) => key === error.item.key && seq === error.item.seq);
 }

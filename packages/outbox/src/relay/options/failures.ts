@@ -1,5 +1,5 @@
 import type { ErrorReporter } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, unsuppressed } from '@quorate/runtime/internal';
 import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from '../../events.js';
 import { isOutgoing } from '../../messages/route.js';
 import { RetryAfterError } from '../../retry-errors.js';
@@ -53,7 +53,7 @@ export class Failures {
           `message ${describeValue(id)} of ${describeValue(topic)} with key ${describeValue(key)} is a dead letter ` +
             `after ${attempts} attempts (see ${this.#deadLetters})`,
         );
-      } else if (!reported.has(error) && !(error instanceof RetryAfterError && error.quiet)) {
+      } else if (!reported.has(error) && !isQuiet(unsuppressed(error))) {
         reported.add(error);
         const doing = by === 'publisher' || isOutgoing(topic) ? 'publishing' : 'handling';
         const sequel = blocksRepeat(message)
@@ -63,4 +63,8 @@ export class Failures {
       }
     }
   }
+}
+
+function isQuiet(error: unknown): boolean {
+  return error instanceof RetryAfterError && error.quiet;
 }

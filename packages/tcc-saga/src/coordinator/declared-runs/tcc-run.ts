@@ -1,5 +1,5 @@
 import { describeError, NonRetryableError } from '@quorate/runtime';
-import { UnstorableValueError } from '@quorate/runtime/internal';
+import { UnstorableValueError, unsuppressed } from '@quorate/runtime/internal';
 import { isConflictText } from '../../core/call.js';
 import {
   advance,
@@ -123,7 +123,10 @@ export class TccRun implements RunDriver {
       const error = conflictIn(thrown) ?? thrown;
       this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#host.runtime, error));
       // Another try would do no better, and every branch is cancelled whatever its try did.
-      if (op === 'try' && (error instanceof UnstorableValueError || error instanceof NonRetryableError)) {
+      if (
+        op === 'try' &&
+        (error instanceof UnstorableValueError || unsuppressed(error) instanceof NonRetryableError)
+      ) {
         this.#host.failures.unstorable(this.#run.id, definition, branch, error);
         return { outcome: 'refused', error: describeError(error) };
       }

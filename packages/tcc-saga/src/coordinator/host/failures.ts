@@ -1,5 +1,5 @@
 import { describeError, type ErrorReporter, errorCode, RetryAfterError } from '@quorate/runtime';
-import { describeValue, stackTraceOf } from '@quorate/runtime/internal';
+import { describeValue, stackTraceOf, unsuppressed } from '@quorate/runtime/internal';
 import { TccSagaError } from '../../errors.js';
 import {
   type AttemptFailedEvent,
@@ -82,7 +82,8 @@ export class Failures {
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
     if (causesOf(error).some((cause) => errorCode(cause) === 'ATTEMPT_ABANDONED')) return;
-    const isPoll = error instanceof RetryAfterError && !error.usesAttempt;
+    const own = unsuppressed(error);
+    const isPoll = own instanceof RetryAfterError && !own.usesAttempt;
     if (!isPoll) this.#health.failed(definition, `${op} ${branch}`, event.id, error);
     const what =
       this.#definitions.describeTask(definition) ??

@@ -10,7 +10,7 @@
  * ```
  */
 import { NonRetryableError, RetryAfterError, type Runtime } from '@quorate/runtime';
-import { backoffDelayMs } from '@quorate/runtime/internal';
+import { backoffDelayMs, unsuppressed } from '@quorate/runtime/internal';
 import { QUICK_ATTEMPTS } from '../../core/failed-attempts.js';
 import type { RetryTerms } from '../../core/saga-events.js';
 import type { SagaOp, StepRecord } from '../../core/saga.js';
@@ -29,13 +29,14 @@ interface FailedAttempt {
   readonly known: StepRecord | undefined;
 }
 
-/** Decides how a step goes on after `error`. */
+/** Decides how a step goes on after `thrown`. */
 export function retryTerms(
   runtime: Runtime,
   { op, attempt, limits, known }: FailedAttempt,
-  error: unknown,
+  thrown: unknown,
   nowMs: number,
 ): RetryTerms {
+  const error = unsuppressed(thrown);
   if (error instanceof NonRetryableError || conflictIn(error) !== undefined)
     return {
       retryMs: attempt < QUICK_ATTEMPTS ? 0 : backoffDelayMs(runtime, attempt, limits.retry),
@@ -52,7 +53,8 @@ export function retryTerms(
 }
 
 /** The pause of `Retry-After` and up to half as much again, so that callers who got the same answer come back apart. */
-export function requestedPauseMs(runtime: Runtime, error: unknown): number {
+export function requestedPauseMs(runtime: Runtime, thrown: unknown): number {
+  const error = unsuppressed(thrown);
   if (error instanceof RetryAfterError) return error.retryAfterMs;
   const askedMs = askedPauseMs(error);
   return askedMs === undefined ? 0 : Math.min(askedMs, PATIENCE_MS) * (1 + runtime.random() / 2);
