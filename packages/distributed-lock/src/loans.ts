@@ -24,8 +24,6 @@ export class Loans {
       // The work may have left calls under the lock that it did not wait for.
       while (loan.uses.size > 0) await Promise.allSettled(loan.uses);
       this.#open.delete(loan);
-      // While it is enabled, every promise of the process costs more.
-      if (this.#open.size === 0) this.#current.disable();
     }
   }
 

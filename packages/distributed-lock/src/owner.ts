@@ -7,10 +7,7 @@
 export interface LockOwner {
   /** The `client` of its `createLocks`, if that has one. */
   readonly client: string | undefined;
-  /**
-   * Whether it took the lock with `atLeastMs`, as `once` does for a tick. It is also true for every holder that runs a release
-   * which did not record this yet.
-   */
+  /** Whether it took the lock with `atLeastMs`, as `once` does for a tick. */
   readonly hasAtLeastMs: boolean;
 }
 

@@ -27,7 +27,7 @@ interface Frame {
 
 type Frames = ReadonlyMap<string, Frame>;
 
-/** The frames of each `Locks`. They share one storage, because on Node 20 each storage slows every promise for good. */
+/** The frames of each `Locks`. */
 const context = /* @__PURE__ */ new AsyncLocalStorage<ReadonlyMap<object, Frames>>();
 
 /** See `Locks.reentrant`. `keepDuring` keeps a lease from `close` while its work runs. */

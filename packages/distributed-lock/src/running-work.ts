@@ -6,20 +6,16 @@ interface Frame {
   isRunning: boolean;
 }
 
-/** All `Locks` share one storage, because on Node 20 each storage slows every promise while it is enabled. */
 const frames = /* @__PURE__ */ new AsyncLocalStorage<readonly Frame[]>();
-let running = 0;
 
 /** Runs `work` as work of `locks`. */
 export async function runAsWorkOf<T>(locks: object, work: () => Promise<T>): Promise<T> {
   const frame: Frame = { locks, isRunning: true };
   const around = frames.getStore()?.filter(({ isRunning }) => isRunning) ?? [];
-  running++;
   try {
     return await frames.run([...around, frame], work);
   } finally {
     frame.isRunning = false;
-    if (--running === 0) frames.disable();
   }
 }
 

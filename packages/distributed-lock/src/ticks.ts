@@ -16,9 +16,7 @@ const jobsByLocks = /* @__PURE__ */ processWide(
 
 /** The state of the jobs on these locks, which all copies of this package share. */
 export function jobsOf(locks: object): Jobs {
-  const jobs = jobsByLocks.get(locks) ?? { running: new Map<Promise<unknown>, string>() };
-  jobsByLocks.set(locks, jobs);
-  return jobs;
+  return jobsByLocks.getOrInsertComputed(locks, () => ({ running: new Map() }));
 }
 
 /** Leaves further ticks to other replicas. Resolves when the running ones have ended. */

@@ -1,9 +1,9 @@
 import {
   type LockLog,
+  LockMachine,
   type ReplicatedLockSpace,
   replicatedLockSpace,
 } from '@quorate/distributed-lock/replicated-log';
-import { LockMachine } from '@quorate/distributed-lock/replicated-log';
 import { createMemoryLog, createMemoryMedium } from '@quorate/durable-log';
 import { createPaxos, paxosCodec } from '@quorate/paxos-core';
 import { createRaft, raftCodec } from '@quorate/raft-core';

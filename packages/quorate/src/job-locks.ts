@@ -1,8 +1,8 @@
 /**
  * Runs each job under the lock with its name.
  *
- * The job's row already gives a tick to one replica. The lock gives the job its lease and its fence, keeps out other code that
- * takes the same lock, and keeps out replicas of releases that know only the lock. A job that asks for its own lock gets it at once.
+ * The job's row already gives a tick to one replica. The lock gives the job its lease and its fence, and keeps out other code that
+ * takes the same lock, such as a replica that runs the job with `once`. A job that asks for its own lock gets it at once.
  */
 import { type Lease, type Locks, LockUnsupportedError, readOwner } from '@quorate/distributed-lock';
 import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox';
@@ -25,7 +25,7 @@ export function lockClient(runtime: Runtime): string {
   return CLIENT_PREFIX + randomId(runtime).slice(0, 16);
 }
 
-/** The longest time after a tick for which its lock stays taken, so that an older replica that is late finds it so. */
+/** The longest time after a tick for which its lock stays taken, so that a replica with `once` that is late finds it so. */
 const MAX_LINGER_MS = 15_000;
 const RETRY_MS = 1_000;
 /** A shorter outage of the locks' server only delays a run, and is not reported. */
@@ -102,9 +102,7 @@ export class JobLocks {
       this.#reportIfLasting(tick.job, error);
     }
     if (!runsElsewhere) throw new RetryAfterError(RETRY_MS, { cause, usesAttempt: false });
-    const skip = new SkipTickError(
-      'a replica that uses once(), or one of an earlier release, holds the lock of this job',
-    );
+    const skip = new SkipTickError('a replica that uses once() holds the lock of this job');
     this.#report(skip, `the tick ${JSON.stringify(tick.id)} is skipped here`);
     throw skip;
   }
@@ -112,15 +110,14 @@ export class JobLocks {
   /** Reports a job once until its lock works again. The scheduler does not report a run that is postponed. */
   #reportIfLasting(job: string, error: unknown): void {
     const now = this.#runtime.monotonic();
-    const failure = this.#failing.get(job) ?? { since: now, isReported: false };
-    this.#failing.set(job, failure);
+    const failure = this.#failing.getOrInsert(job, { since: now, isReported: false });
     if (failure.isReported || (isOutage(error) && now - failure.since < REPORT_OUTAGE_AFTER_MS)) return;
     failure.isReported = true;
     this.#report(error, `the job ${JSON.stringify(job)} cannot take its lock, and waits`);
   }
 
   /**
-   * Whether `once` or an earlier release holds the lock outside of any `quorate()` of today. False if the backend cannot tell: a tick that
+   * Whether `once` holds the lock outside of any `quorate()`. False if the backend cannot tell: a tick that
    * runs twice is better than one that is lost.
    */
   async #isHeldForTick(key: string): Promise<boolean> {

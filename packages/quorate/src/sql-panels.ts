@@ -41,7 +41,7 @@ function groupsOnDemand(db: SqlDatabase, runtime: Runtime): Broker['group'] {
   let broker: Broker | undefined;
   return (name) => {
     const group = async (): Promise<ReturnType<Broker['group']>> => {
-      const { postgresBroker } = await import('./panel-sources.js');
+      const { postgresBroker } = await import('@quorate/brokers/postgres');
       broker ??= postgresBroker(db, { runtime });
       return broker.group(name);
     };
@@ -71,7 +71,8 @@ async function configurations(
   const { rows } = await bounded.query<{ namespace: string }>(
     `select split_part(key, '/', 2) as namespace from config_entry where key ~ '^config/[^/]+/release$' order by key`,
   );
-  const { postgresBackend, storedReleases } = await import('./panel-sources.js');
+  const { storedReleases } = await import('@quorate/config-and-naming');
+  const { postgresBackend } = await import('@quorate/config-and-naming/postgres');
   const backend = postgresBackend(db, { runtime });
   return Object.fromEntries(
     rows.map(({ namespace }) => [namespace, storedReleases(backend, namespace, runtime)]),

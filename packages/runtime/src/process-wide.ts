@@ -1,6 +1,6 @@
 /**
  * State that must exist once in a process, although a module is loaded more than once: by the layers of a bundler, by a hot
- * reload, or as ESM beside CommonJS.
+ * reload, or in two installed versions.
  */
 
 /**

@@ -6,8 +6,7 @@
  * refuses once half of that round's lease is over, (3) where no conflicting claim has the vote, and (4) before the release.
  *
  * **Mutual exclusion.** By (3) a server never has two conflicting votes, so two majorities still cannot exist at once. Regaining takes
- * nothing from anybody and gives nothing back, so it cannot weaken a majority that was counted. Holders of earlier releases see an
- * ordinary vote.
+ * nothing from anybody and gives nothing back, so it cannot weaken a majority that was counted.
  *
  * **A lost lock stays lost.** By (1) and (2) a vote is regained only while a majority is promised to the holder. Suppose that a rival
  * has had a majority. Every later majority of the former holder shares a server with it, so it needs a vote that was regained after

@@ -229,9 +229,7 @@ class LeaseRows implements LockBackend {
     // Listens before the claim is in the row, because a hand-over may follow at once.
     if (request.wait) {
       if (this.#listener !== undefined) await this.#listen(this.#listener, call.signal);
-      const waiting = this.#waiting.get(key) ?? this.#newWaiting(key);
-      waiting.watches.set(owner, watch);
-      this.#waiting.set(key, waiting);
+      this.#waiting.getOrInsertComputed(key, () => this.#newWaiting(key)).watches.set(owner, watch);
     }
     const result = await this.#run(key, call, operation, shortcut);
     if (result.state !== 'waiting') this.#forget(request);
@@ -257,8 +255,7 @@ class LeaseRows implements LockBackend {
   /** Runs an operation together with all others on the key that arrive while one is under way. */
   #run<T>(key: string, call: BackendCall, run: LeaseOperation<T>, shortcut?: Shortcut): Promise<T> {
     if (this.#closing.signal.aborted) return Promise.reject(new LockClosedError(key));
-    const line = this.#lines.get(key) ?? { pending: [], running: false };
-    this.#lines.set(key, line);
+    const line = this.#lines.getOrInsert(key, { pending: [], running: false });
     const settled = new Promise<T>((resolve, reject) => {
       line.pending.push({ run, shortcut, call, resolve: resolve as (result: unknown) => void, reject });
     });

@@ -71,8 +71,7 @@ export class RowWriters {
   }
 
   async #enter<T>({ name }: Writer, run: (row: Row) => Promise<T>): Promise<T> {
-    const row = this.#rows.get(name) ?? { writers: 0, lockers: 0, direct: new Set() };
-    this.#rows.set(name, row);
+    const row = this.#rows.getOrInsertComputed(name, () => ({ writers: 0, lockers: 0, direct: new Set() }));
     row.writers++;
     try {
       return await run(row);

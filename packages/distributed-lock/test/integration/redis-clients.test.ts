@@ -13,7 +13,6 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
 import { GlideClient } from '@valkey/valkey-glide';
 import { Redis } from 'ioredis';
-import { Redis as NewestIoredis } from 'ioredis';
 import OldestIoredis from 'ioredis-oldest';
 import { Redis as Valkey } from 'iovalkey';
 import { createClient } from 'redis';
@@ -34,7 +33,7 @@ const ioredisLike = (client: RedisClient & { disconnect(): void }): Promise<Conn
 
 const clients = {
   'ioredis 5.0': () => ioredisLike(new OldestIoredis.default(url)),
-  'ioredis 6.2': () => ioredisLike(new NewestIoredis(url)),
+  'ioredis 6.2': () => ioredisLike(new Redis(url)),
   iovalkey: () => ioredisLike(new Valkey(url)),
   'node-redis 4.7': async () => {
     const client = createOldestClient({ url });

@@ -3,7 +3,6 @@ import { createLocks, type Lease } from '@quorate/distributed-lock';
 import { redisBackend, type RedisClient } from '@quorate/distributed-lock/redis';
 import { type Instance, isolated, type RedisCluster, startRedisCluster } from '@quorate/testing';
 import { Cluster, Redis } from 'ioredis';
-import { Cluster as NewestCluster } from 'ioredis';
 import OldestIoredis from 'ioredis-oldest';
 import { Cluster as ValkeyCluster } from 'iovalkey';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
@@ -66,11 +65,10 @@ afterAll(async () => {
 
 const CLIENTS = {
   'ioredis 5.0': () => new OldestIoredis.Cluster([...cluster.nodes]),
-  'ioredis 6.0': () => new Cluster([...cluster.nodes]),
-  'ioredis 6.0 with a keyPrefix': () => new Cluster([...cluster.nodes], { keyPrefix: 'shop:' }),
-  'ioredis 6.0 with automatic pipelines': () =>
+  'ioredis 6.2': () => new Cluster([...cluster.nodes]),
+  'ioredis 6.2 with a keyPrefix': () => new Cluster([...cluster.nodes], { keyPrefix: 'shop:' }),
+  'ioredis 6.2 with automatic pipelines': () =>
     new Cluster([...cluster.nodes], { enableAutoPipelining: true }),
-  'ioredis 6.2': () => new NewestCluster([...cluster.nodes]),
   iovalkey: () => new ValkeyCluster([...cluster.nodes]),
 } satisfies Record<string, () => RedisClient>;
 

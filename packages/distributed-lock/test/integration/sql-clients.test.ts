@@ -6,8 +6,7 @@ import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase } from '@quorate/testing';
 import { createRequire } from 'node:module';
-import type { createPool } from 'mysql2/promise';
-import { createPool as createNewestPool } from 'mysql2/promise';
+import { createPool } from 'mysql2/promise';
 import { createPool as createOldestPool } from 'mysql2-oldest/promise';
 import { Pool } from 'pg';
 import { expect, it } from 'vitest';
@@ -35,7 +34,7 @@ it.each([
     'mysql',
     (url: string) => my(createOldestPool({ uri: url }) as unknown as ReturnType<typeof createPool>),
   ],
-  ['mysql2 3.27', 'mysql', (url: string) => my(createNewestPool({ uri: url }))],
+  ['mysql2 3.27', 'mysql', (url: string) => my(createPool({ uri: url }))],
 ] as const)('locks work over %s', async (_, kind, connect) => {
   const database = await freshDatabase(kind);
   const { db, end } = connect(database.url);

@@ -11,7 +11,7 @@ export interface QuorateErrorOptions {
  * The base of every error that the toolkit throws.
  *
  * `code` is stable across releases: branch on it, or on the class. The message begins with the code, says what
- * was given, and what to do. `instanceof` also holds between the ESM and the CommonJS copy of a package, because
+ * was given, and what to do. `instanceof` also holds between two copies of a package, because
  * classes are compared by their {@link QuorateError.brand} rather than by identity.
  */
 export class QuorateError extends Error {

@@ -15,8 +15,7 @@ const MAX_CLEAN_UPS = 10_000;
  * character and at most `maxCharacters` (default 1000), no NUL (PostgreSQL cannot store it) and no lone surrogate.
  */
 export function describeError(thrown: unknown, maxCharacters: number = MAX_CHARACTERS): string {
-  const text = describe(thrown, MAX_CAUSES).replaceAll('\0', '\uFFFD').slice(0, maxCharacters);
-  return text.replaceAll(/\p{Cs}/gu, '\uFFFD');
+  return describe(thrown, MAX_CAUSES).replaceAll('\0', '\uFFFD').slice(0, maxCharacters).toWellFormed();
 }
 
 /** Returns `thrown` if it is an `Error`, else an `Error` with its description and with `thrown` as cause. Never throws. */

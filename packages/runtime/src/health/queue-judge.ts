@@ -162,7 +162,7 @@ export class QueueJudge {
     const isLimited = workers.some(({ limited }) => limited === true);
     const isMoving = workers.some(({ moving }) => moving === true);
     const isSilent = workers.some(({ silent }) => silent === true);
-    // A worker of release 1.0.0 makes no report, but shows in the work that it holds.
+    // A worker whose report is missing still shows in the work that it holds.
     const held = new Set(having('running').map(({ version }) => version));
     const isTaken = ({ version }: Tally): boolean =>
       workers.some(({ versions }) => versions?.some((one) => one === version) ?? true) || held.has(version);

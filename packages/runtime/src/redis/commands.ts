@@ -1,7 +1,7 @@
 /** Commands and scripts with a deadline, on the user's client or on a connection of our own. */
 import { asError, onAbort, type Runtime } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { RedisArgument, RedisCommand, RedisResult, Sender } from './driver.js';
 import { isError } from '../errors/thrown-values.js';
 
@@ -13,7 +13,7 @@ export interface RedisScript {
 
 /** Prepares a script. Do it once, not for each call. */
 export function redisScript(text: string): RedisScript {
-  return { text, digest: createHash('sha1').update(text).digest('hex') };
+  return { text, digest: hash('sha1', text) };
 }
 
 /** Options of one call. */

@@ -20,7 +20,7 @@ export interface EventChannel<T> {
 
 const SEGMENT = /^[a-z][a-z0-9-]*$/;
 
-/** The channels of this process. Shared by all copies of this package: ESM and CommonJS, and different versions. */
+/** The channels of this process. Shared by all copies of this package, also of different versions. */
 const registry = ((globalThis as Record<symbol, unknown>)[Symbol.for('@quorate/runtime#channels')] ??= {
   names: new Set<string>(),
   onName: new Set<(name: string) => void>(),

@@ -28,7 +28,7 @@ export interface Tracer {
   headers(): TraceHeaders;
 }
 
-/** Shared by all copies of this package in the process: ESM and CommonJS, and different versions. */
+/** Shared by all copies of this package in the process, also of different versions. */
 const registry = ((globalThis as Record<symbol, unknown>)[Symbol.for('@quorate/runtime#tracing')] ??= {}) as {
   tracer?: Tracer | undefined;
 };
