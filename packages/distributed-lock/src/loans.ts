@@ -1,6 +1,7 @@
 /** Leases that are lent to running code; see `Locks.lend`. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Lease } from './lease.js';
+import { type AcquireOptions, checkAcquireNames } from './options.js';
 import type { Work } from './using.js';
 
 interface Loan {
@@ -28,15 +29,17 @@ export class Loans {
   }
 
   /** The lease that the calling code has borrowed, if it has this key. */
-  borrow(key: string): Promise<Lease> | undefined {
+  borrow(key: string, options: AcquireOptions): Promise<Lease> | undefined {
     const loan = this.#loanOf(key);
-    return loan && Promise.resolve(withoutRelease(loan.lease));
+    if (loan === undefined) return undefined;
+    return Promise.try(checkAcquireNames, options).then(() => withoutRelease(loan.lease));
   }
 
   /** Runs `work` under the lease that the calling code has borrowed, if it has this key. */
-  use<T>(key: string, work: Work<Lease, T>): Promise<T> | undefined {
+  use<T>(key: string, work: Work<Lease, T>, options?: AcquireOptions): Promise<T> | undefined {
     const loan = this.#loanOf(key);
     if (loan === undefined) return undefined;
+    checkAcquireNames(options);
     const done = Promise.resolve(withoutRelease(loan.lease)).then((lease) => work(lease.signal, lease));
     loan.uses.add(done);
     return done.finally(() => loan.uses.delete(done));

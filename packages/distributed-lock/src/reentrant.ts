@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ReleaseResult } from './contract.js';
 import type { Lease } from './lease.js';
-import type { AcquireOptions } from './options.js';
+import { type AcquireOptions, checkAcquireNames } from './options.js';
 import { runUnder, type Work } from './using.js';
 
 /**
@@ -46,6 +46,7 @@ export function createReentrant(
   return {
     async using<T>(key: string, ...rest: [Work<Lease, T>] | [AcquireOptions, Work<Lease, T>]): Promise<T> {
       const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
+      checkAcquireNames(options);
       const frame = heldFrame(key) ?? { lease: await locks.acquire(key, options), holds: 0 };
       const around = context.getStore();
       const frames = new Map(around).set(locks, new Map(around?.get(locks)).set(key, frame));
@@ -54,6 +55,7 @@ export function createReentrant(
       );
     },
     async acquire(key, options) {
+      checkAcquireNames(options);
       const frame = heldFrame(key);
       return frame === undefined ? locks.acquire(key, options) : share(frame);
     },

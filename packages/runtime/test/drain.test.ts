@@ -39,9 +39,11 @@ it.each([
   await expect(drain(options)).rejects.toThrow(message);
 });
 
-it('ignores the argument of a scheduler that calls it', async () => {
-  for (const given of [undefined, 'manual', new Date(0), { source: 'aws.events' }])
-    expect(await drain(given)).toBeUndefined();
+it('has no result without options, and refuses an argument that is not meant for it', async () => {
+  expect(await drain(undefined)).toBeUndefined();
+  await expect(drain('manual')).rejects.toThrow('options must be an object of options, got "manual"');
+  await expect(drain({ source: 'aws.events' })).rejects.toThrow('options.source must be left out');
+  await expect(drain({ limitMs: 5 })).rejects.toThrow('options.limitMs must be left out');
 });
 
 it.each([

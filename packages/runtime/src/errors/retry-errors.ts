@@ -1,5 +1,5 @@
 /** Errors that a job, a handler or a step throws to choose what happens next. */
-import { booleanOption, numberOption } from '../values/options.js';
+import { booleanOption, numberOption, optionNames } from '../values/options.js';
 import { QuorateError, type QuorateErrorOptions } from './errors.js';
 import { describeError } from './thrown-values.js';
 
@@ -48,6 +48,7 @@ export class RetryAfterError extends RetryError {
   readonly quiet: boolean;
 
   constructor(retryAfterMs: number, options: RetryAfterOptions = {}) {
+    optionNames('RetryAfterError', options, { cause: true, usesAttempt: true, quiet: true });
     const why = options.cause === undefined ? '' : `: ${describeError(options.cause)}`;
     super('RETRY_AFTER', `try again after ${String(retryAfterMs)} ms${why}`, options);
     this.retryAfterMs = Math.max(1, Math.ceil(numberOption('retryAfterMs', retryAfterMs, { max: YEAR_MS })));

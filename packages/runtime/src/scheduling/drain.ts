@@ -11,7 +11,7 @@ import { isConnectionLoss } from '../errors/outage.js';
 import { onAbort } from './abort.js';
 import { CLOSE_GRACE_MS } from './bounded-waits.js';
 import { deferred } from './deferred.js';
-import { isAbortSignal, isPlainObject } from '../values/built-ins.js';
+import { isAbortSignal } from '../values/built-ins.js';
 
 /** The limits of a drain. */
 export interface DrainOptions {
@@ -61,7 +61,7 @@ export async function limitedDrain(
   options: DrainOptions | undefined,
   steps: DrainSteps,
 ): Promise<DrainResult | undefined> {
-  if (!areOptions(options)) return pastDeadConnections(() => steps.work(undefined)).then(() => undefined);
+  if (options === undefined) return pastDeadConnections(() => steps.work(undefined)).then(() => undefined);
   const { stopAfterMs, drainMs, graceMs } = scheduleOf(options);
   const [stop, cutOff, givenUp] = [new AbortController(), new AbortController(), deferred<number>()];
   const timers = new Set<{ cancel(): void }>();
@@ -114,14 +114,6 @@ async function pastDeadConnections<R>(work: () => Promise<R>): Promise<R> {
       throw error;
     }
   }
-}
-
-/** A drain once took no argument, so programs hand it to schedulers, which call it with arguments of their own. */
-function areOptions(given: unknown): given is DrainOptions {
-  if (typeof given !== 'object' || given === null) return false;
-  const names = Object.keys(given);
-  if (names.length === 0) return isAbortSignal(given) || isPlainObject(given);
-  return names.some((name) => /^(timeout|deadline|signal|drain)/i.test(name));
 }
 
 function scheduleOf(options: DrainOptions): { stopAfterMs: number; drainMs: number; graceMs: number } {

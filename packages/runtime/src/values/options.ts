@@ -59,6 +59,7 @@ export function functionOption<T>(option: string, value: T): T {
 /**
  * Checks that `options` is an object with no other names than those of `known`, so that a mistyped option is not ignored.
  * Throws {@link InvalidOptionError} with the known name that was likely meant, if any. A property that is `undefined` passes.
+ * Where `signal` is an option, a lease, a deadline or the context of a task or step may stand for `{ signal }`.
  * `known` lists every option, which the compiler checks.
  */
 export function optionNames<T extends object>(
@@ -73,6 +74,7 @@ export function optionNames<T extends object>(
     if (Object.hasOwn(known, name) || !Object.hasOwn(options, name)) continue;
     const value: unknown = options[name];
     if (value === undefined) continue;
+    if (Object.hasOwn(known, 'signal') && bringsSignal(options)) break;
     const names = Object.keys(known);
     const meant = nearestName(name, names);
     // Only a number is quoted: any other value may be a secret.
@@ -82,6 +84,12 @@ export function optionNames<T extends object>(
     throw new InvalidOptionError(`${place}.${name}`, value, NO_SUCH_OPTION + hint + list);
   }
   return options;
+}
+
+/** Whether Quorate has made this object around a signal. Such objects are copied and extended, so only their members tell. */
+function bringsSignal(given: object): boolean {
+  const isContext = 'gid' in given && 'branch' in given && 'op' in given;
+  return 'signal' in given && (isContext || 'remainingMs' in given || Symbol.dispose in given);
 }
 
 /** The most bytes that an identifier may take on the wire. */
