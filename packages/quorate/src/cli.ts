@@ -118,5 +118,5 @@ export async function main(args: readonly string[], options: ProgramOptions): Pr
 }
 
 function as(name: string, output: CliOutput): CliOutput {
-  return { ...output, program: `quorate ${name}`, jsonHasFields: true };
+  return { ...output, program: `quorate ${name}` };
 }

@@ -104,8 +104,7 @@ const show: CliCommand = {
       // Encoded as by `export`, so that no value is lost in JSON.
       if (values['fields'] !== undefined)
         return encodeFields(`saga ${found.id}`, { ...found, ...(lines.length > 0 && { progress }) });
-      const all = [...linesOfInstance(found), ...lines];
-      return (values['json'] === undefined ? all.map(oneLine) : all).join('\n');
+      return [...linesOfInstance(found), ...lines].map(oneLine).join('\n');
     }),
 };
 

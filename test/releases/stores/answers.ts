@@ -14,6 +14,14 @@ const commands = () => import('../answers/commands.js');
 const packageCommands = () => import('../answers/package-commands.js');
 const workCommands = () => import('../answers/work-commands.js');
 
+/** In 1.6.0 a small command needed `--fields` beside `--json`, or else it answered in sentences. The fields are what is promised. */
+function withoutSentences(facts: Facts): Facts {
+  const implied = Object.entries(facts)
+    .filter(([call]) => call.includes(' --fields'))
+    .map(([call, fields]) => [call.replace(' --fields', ''), fields] as const);
+  return { ...facts, ...Object.fromEntries(implied) };
+}
+
 function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
   const ask = async (site: Site): Promise<Facts> => {
     const [calls, answers] = [await load(), new Answers(site)];
@@ -30,7 +38,7 @@ function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
       return await ask(site);
     },
     async read(site, release) {
-      assert.deepEqual(lostFacts(release, await ask(site)), []);
+      assert.deepEqual(lostFacts(withoutSentences(release), await ask(site)), []);
     },
   };
 }

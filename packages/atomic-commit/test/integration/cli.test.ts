@@ -31,6 +31,14 @@ async function run(
   };
 }
 
+/** The sentence that `in-doubt` prints about a branch. */
+async function sentenceOn(branch: string, databases: string): Promise<string | undefined> {
+  const lines: string[] = [];
+  const print = (line: string) => lines.push(line);
+  await main(['in-doubt', '--databases', databases], { out: print, error: print });
+  return lines.find((line) => line.startsWith(`${branch}: `))?.slice(branch.length + 2);
+}
+
 /** Leaves a transfer prepared at both databases; `decided` says whether its decision was stored. */
 async function forget(decided: boolean): Promise<string> {
   const name = uniqueName();
@@ -71,16 +79,14 @@ it('lists what is in doubt, with what it blocks, and ends it as the decisions sa
     (tx) => tx.query('update account set balance = balance + 0 where id = 1'),
     { signal: giveUp.signal },
   );
-  const state = async (): Promise<string | undefined> =>
-    (await run('in-doubt', '--databases', databases)).lines[`${id}/orders`];
+  const state = async (): Promise<string | undefined> => sentenceOn(`${id}/orders`, databases);
   await expect
     .poll(state)
     .toMatch(
       /^PostgreSQL, database \w+, prepared \d+ s ago, locks rows of account, blocks 1 sessions, for up to \d+ s$/,
     );
-  const { lines } = await run('in-doubt', '--databases', databases);
-  expect(lines[`${id}/stock`]).toMatch(/^MariaDB or MySQL/);
-  expect((await run('in-doubt', '--databases', databases, '--fields')).lines).toMatchObject({
+  expect(await sentenceOn(`${id}/stock`, databases)).toMatch(/^MariaDB or MySQL/);
+  expect((await run('in-doubt', '--databases', databases)).lines).toMatchObject({
     [`${id}/orders`]: { dialect: 'postgres', tables: ['account'], blockedSessions: 1 },
     [`${id}/stock`]: { dialect: 'mysql', server: { lockedRows: expect.any(Number) as number } },
   });

@@ -46,30 +46,38 @@ async function run(main: typeof configMain, token: string, ...args: string[]): P
   return JSON.parse(lines.join(''));
 }
 
+/** Runs a command without `--json`: the lines that it prints. */
+async function linesOf(main: typeof configMain, token: string, ...args: string[]): Promise<string[]> {
+  const lines: string[] = [];
+  const print = (line: string): unknown => lines.push(line);
+  await main([...args, '--url', url, '--token', token], { out: print, error: print });
+  return lines;
+}
+
 describe('the command line, over HTTP', () => {
   it('publishes, shows, compares and rolls back what services see', async () => {
     const token = await grantAccess(backend, { name: 'ada', role: 'publisher', namespaces: ['shop'] });
     const config = (...args: string[]): Promise<unknown> =>
       run(configMain, token, ...args, '--namespace', 'shop');
+    const printed = (...args: string[]) => linesOf(configMain, token, ...args, '--namespace', 'shop');
     await using service = await openConfig({ backend, namespace: 'shop', schemas });
 
-    expect(await config('get')).toEqual({});
+    expect(await printed('get')).toEqual([]);
     await config('set', '--key', 'limit', '--value', '20', '--note', 'sale');
     await config('publish', '--values', '{"banner":"Sale!"}', '--if-version', '1');
     await expect.poll(() => [service.get('limit'), service.get('banner')]).toEqual([20, 'Sale!']);
-    expect(await config('get', '--key', 'limit')).toEqual({ limit: '20' });
-    expect(await config('diff')).toEqual({ banner: '(none) → "Sale!"' });
-    expect(await config('get', '--key', 'limit', '--fields')).toEqual({ values: { limit: 20 }, trials: [] });
-    expect(await config('diff', '--fields')).toEqual({ changes: [{ key: 'banner', to: 'Sale!' }] });
-    expect(await config('trials', '--fields')).toEqual({ trials: [] });
+    expect(await printed('get', '--key', 'limit')).toEqual(['limit: 20']);
+    expect(await printed('diff')).toEqual(['banner: (none) → "Sale!"']);
+    expect(await config('get', '--key', 'limit')).toEqual({ values: { limit: 20 }, trials: [] });
+    expect(await config('diff')).toEqual({ changes: [{ key: 'banner', to: 'Sale!' }] });
+    expect(await config('trials')).toEqual({ trials: [] });
     expect(await config('history', '--fields')).toMatchObject({
       releases: [{ version: 2 }, { version: 1, author: 'ada', note: 'sale', values: { limit: 20 } }],
     });
     expect(await config('rollback', '--version', '1')).toEqual({ version: 3, limit: '20' });
-    expect(await config('history')).toMatchObject({
-      'version 3': expect.stringMatching(/by ada .*\(back to version 1\)/) as string,
-      'version 1': expect.stringMatching(/\{"limit":20\} by ada .*\(sale\)/) as string,
-    });
+    const history = (await printed('history')).join('\n');
+    expect(history).toMatch(/^version 3: .*by ada .*\(back to version 1\)/m);
+    expect(history).toMatch(/^version 1: .*\{"limit":20\} by ada .*\(sale\)/m);
     expect(await config('publish', '--values', '{}', '--if-version', '1')).toMatchObject({
       code: 'CONFIG_CONFLICT',
     });
@@ -83,7 +91,7 @@ describe('the command line, over HTTP', () => {
     const reader = await grantAccess(backend, { name: 'bob', role: 'reader', namespaces: ['stock'] });
     const get = (token: string, namespace: string): Promise<unknown> =>
       run(configMain, token, 'get', '--namespace', namespace);
-    expect(await get(reader, 'stock')).toEqual({});
+    expect(await get(reader, 'stock')).toEqual({ values: {}, trials: [] });
     expect(await get(reader, 'shop')).toMatchObject({ code: 'FORBIDDEN' });
     expect(await run(configMain, reader, 'publish', '--namespace', 'stock', '--values', '{}')).toMatchObject({
       code: 'FORBIDDEN',
@@ -110,14 +118,14 @@ describe('the command line, over HTTP', () => {
     await publish('bank', '{"limit":2}');
     expect(JSON.stringify(await backend.get(''))).not.toContain('open sesame');
     await revokeAccess(backend, 'lee', { author: 'root' });
-    const lines = Object.values((await run(configMain, token, 'audit')) as Record<string, string>);
-    expect(lines.slice(0, 4).map((line) => line.replace(/^\S+ /, ''))).toEqual([
+    const lines = await linesOf(configMain, token, 'audit');
+    expect(lines.slice(0, 4).map((line) => line.replace(/^#\d+: \S+ /, ''))).toEqual([
       'root: revoke lee: all access',
       'kim: publish bank: version 2 changes limit',
       'kim: publish bank: version 1 has banner',
       'root: grant kim: publisher of *',
     ]);
-    expect(await run(configMain, token, 'audit', '--fields')).toHaveProperty('records.0.action', 'revoke');
+    expect(await run(configMain, token, 'audit')).toHaveProperty('records.0.action', 'revoke');
     expect(await run(configMain, '', 'audit')).toMatchObject({ code: 'UNAUTHORIZED' });
   });
 
@@ -125,8 +133,8 @@ describe('the command line, over HTTP', () => {
     const token = await grantAccess(backend, { name: 'ops', role: 'reader', namespaces: ['*'] });
     await using naming = await openNaming({ backend });
     await naming.register('stock', { address: 'http://10.0.0.7' });
-    expect(await run(namingMain, token, 'list')).toEqual({ stock: 'http://10.0.0.7' });
-    expect(await run(namingMain, token, 'list', '--fields')).toMatchObject({
+    expect(await linesOf(namingMain, token, 'list')).toEqual(['stock: http://10.0.0.7']);
+    expect(await run(namingMain, token, 'list')).toMatchObject({
       stock: [{ address: 'http://10.0.0.7' }],
     });
 
@@ -176,6 +184,13 @@ describe('an operator', () => {
       token,
       headers,
       config: (...args: string[]) => run(configMain, token, ...args, '--namespace', namespace),
+      /** The lines that it prints without `--json`, by their labels. */
+      shown: async (...args: string[]) =>
+        Object.fromEntries(
+          (await linesOf(configMain, token, ...args, '--namespace', namespace)).map((line) =>
+            line.split(/: (.*)/, 2),
+          ),
+        ),
       post: async (path: string, body: unknown) => {
         const text = typeof body === 'string' ? body : JSON.stringify(body);
         return (await fetch(`${url}/config/${namespace}${path}`, { method: 'POST', headers, body: text }))
@@ -185,7 +200,7 @@ describe('an operator', () => {
   };
 
   it('runs two trials, which no mistyped request or option ends', async () => {
-    const { config, post } = await operator('trials');
+    const { config, shown, post } = await operator('trials');
     await post('', { values: { limit: 5 }, to: { share: 0.1, labels: { zone: 'a' } } });
     const mistakes = [
       post('/roll-back', { version: 1 }),
@@ -199,7 +214,7 @@ describe('an operator', () => {
     });
     await config('set', '--key', 'banner', '--value', '"Sale!"', '--share', '0.2');
     await config('widen', '--key', 'limit', '--share', '0.5');
-    expect(await config('trials')).toEqual({
+    expect(await shown('trials')).toEqual({
       limit: '5 for {"labels":{"zone":"a"},"share":0.5}',
       banner: '"Sale!" for {"share":0.2}',
     });
@@ -211,7 +226,7 @@ describe('an operator', () => {
   });
 
   it('never sees the value of a trial as the one for everybody', async () => {
-    const { config } = await operator('shown');
+    const { config, shown } = await operator('shown');
     await config('set', '--key', 'limit', '--value', '7');
     const limit = { limit: '7', 'limit (trial)': '20 for {"share":0.1}' };
     const banner = { 'banner (trial)': '"Sale!" for {"share":0.2}' };
@@ -221,9 +236,9 @@ describe('an operator', () => {
       ...limit,
       ...banner,
     });
-    expect(await config('get')).toEqual({ ...limit, ...banner });
-    expect(await config('get', '--key', 'limit')).toEqual(limit);
-    expect(await config('get', '--key', 'banner')).toEqual(banner);
+    expect(await shown('get')).toEqual({ ...limit, ...banner });
+    expect(await shown('get', '--key', 'limit')).toEqual(limit);
+    expect(await shown('get', '--key', 'banner')).toEqual(banner);
   });
 
   it('sees what a file would change, publishes that, and unsets a key', async () => {
@@ -257,7 +272,7 @@ describe('an operator', () => {
       await writeFile(file, text);
       expect(await config('apply', '--file', file, '--yes')).toMatchObject({ code: 'INVALID_OPTION' });
     }
-    expect(await config('get')).toEqual({ limit: '5' });
+    expect(await config('get')).toMatchObject({ values: { limit: 5 } });
   });
 
   it('evicts an instance, which a reader may not', async () => {

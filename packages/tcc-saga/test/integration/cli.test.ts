@@ -63,7 +63,7 @@ it.each(['postgres', 'mysql'] as const)(
     await expect(run('list', '--status', 'stuk')).rejects.toThrow(/--status.*stuck.*stuk/);
     await expect(run('retry', '--status', 'completed')).rejects.toThrow('--status');
     await expect(run('skip', '--id', 'fair', '--step', 'aproval')).rejects.toThrow('UNKNOWN_STEP');
-    expect(JSON.parse(await run('list', '--json', '--fields'))).toMatchObject({
+    expect(JSON.parse(await run('list', '--json'))).toMatchObject({
       dear: { status: 'running', key: 'key dear' },
     });
 
