@@ -20,21 +20,21 @@ async function open() {
   return { q, warnings, publish };
 }
 
-it('warns of options in an argument after the last one', async () => {
-  const { q, warnings, publish } = await open();
-  await q.task(mail).begin({ input: 1 }, { tx: q.db });
-  await q.coordinator.begin(order, { input: 1 }, { id: 'order-1', delayMs: undefined });
-  await publish({ topic: 't', payload: 1 }, { delayMs: 5 });
-  await expect
-    .poll(() => warnings)
-    .toEqual([
-      expect.stringMatching(/^OPTION_IGNORED: tx in an extra argument has no effect: a task/),
-      expect.stringMatching(/^OPTION_IGNORED: id in an extra argument has no effect: a saga/),
-      expect.stringMatching(/^OPTION_IGNORED: delayMs in an extra argument has no effect: a message/),
-    ]);
+it('refuses options in an argument after the last one', async () => {
+  const { q, publish } = await open();
+  await expect(q.task(mail).begin({ input: 1 }, { tx: q.db })).rejects.toThrow(/\btx must be left out/);
+  await expect(q.coordinator.begin(order, { input: 1 }, { id: 'order-1' })).rejects.toThrow(
+    /\bid must be left out/,
+  );
+  await expect(publish({ topic: 't', payload: 1 }, { delayMs: 5 })).rejects.toThrow(
+    /INVALID_OPTION.*delayMs/,
+  );
+  expect([await q.task(mail).list(), await q.coordinator.list()]).toEqual([[], []]);
+  expect((await q.db.query('select * from outbox_message')).rows).toEqual([]);
+  expect(await q.task(mail).begin({ input: 1 }, { tx: undefined })).toMatchObject({ created: true });
 });
 
-it('does not warn of the arguments that map adds', async () => {
+it('takes the arguments that map adds', async () => {
   const { q, warnings } = await open();
   const mails = q.task(mail);
   const begun = await Promise.all([{ input: 1 }, { input: 2 }].map(mails.begin.bind(mails)));

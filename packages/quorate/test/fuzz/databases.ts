@@ -2,13 +2,12 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { freshDatabase } from '@quorate/testing';
-import Sqlite from 'better-sqlite3';
 import { MongoClient } from 'mongodb';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import type { QuorateOptions } from 'quorate';
-import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { mongoDatabase } from 'quorate/mongodb';
 import { sqliteDatabase } from 'quorate/sql/sqlite';
 
@@ -18,7 +17,7 @@ export type Kind = (typeof KINDS)[number];
 export interface Database extends AsyncDisposable {
   readonly url: string;
   /** The options of `quorate()`. A session of MongoDB takes the place of a transaction. */
-  readonly options: Pick<QuorateOptions, 'db' | 'lockBackend' | 'schema'>;
+  readonly options: Pick<QuorateOptions, 'db' | 'schema'>;
   /** The tables or collections in which a text occurs. */
   tablesWith(text: string): Promise<string[]>;
 }
@@ -26,14 +25,19 @@ export interface Database extends AsyncDisposable {
 export async function openDatabase(kind: Kind): Promise<Database> {
   if (kind === 'sqlite') {
     const folder = mkdtempSync(join(tmpdir(), 'quorate-erasure-'));
-    const file = new Sqlite(join(folder, 'service.db'));
+    const path = join(folder, 'service.db');
+    // Tests run commands in this process, where a second driver would break the locks on the file.
+    const file = new DatabaseSync(path);
     file.exec('pragma journal_mode = wal; pragma synchronous = off');
     return database(
-      `sqlite:${file.name}`,
-      { db: sqliteDatabase(file), lockBackend: memoryBackend() },
+      `sqlite:${path}`,
+      { db: sqliteDatabase(file) },
       {
         tables: () =>
-          file.prepare(`select name from sqlite_master where type = 'table'`).pluck().all() as string[],
+          file
+            .prepare(`select name from sqlite_master where type = 'table'`)
+            .all()
+            .map(({ name }) => String(name)),
         rows: (table) => file.prepare(`select * from ${table}`).all(),
         close() {
           file.close();
