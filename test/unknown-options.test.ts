@@ -40,7 +40,7 @@ it.each<[string, string, string, (options: object) => unknown]>([
     'everyMs',
     (options) => createLocks(memoryBackend(), { renew: { everyMs: 50, ...options } }).close(),
   ],
-  ['createMemoryLog', 'runtme', 'runtime', createMemoryLog],
+  ['createMemoryLog', 'medum', 'medium', createMemoryLog],
   ['createMemoryNetwork', 'runtme', 'runtime', createMemoryNetwork],
   ['createRing', 'sed', 'seed', (options) => createRing(['a'], options)],
   ['memoryBroker', 'runtme', 'runtime', memoryBroker],
