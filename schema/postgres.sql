@@ -655,93 +655,6 @@ begin
 end
 $function$;
 
--- Written by migration 6 of quorate_outbox.
-CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer)
- RETURNS SETOF outbox_message
- LANGUAGE plpgsql
- STABLE
- SET enable_bitmapscan TO 'off'
- SET enable_seqscan TO 'off'
- SET enable_sort TO 'off'
- SET plan_cache_mode TO 'force_custom_plan'
- SET jit TO 'off'
-AS $function$
-declare
-  present text := outbox_numbering();
-  -- The planner then leaves the look at each message's key out.
-  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
-  starts bigint[] := array(
-    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
-    from unnest(wanted) as w (partition)
-  );
-begin
-  return query
-  select m.*
-  from unnest(array[1, 0, -1]) as l (priority)
-  -- It depends on the priority, so that the planner cannot swap the two loops.
-  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
-  cross join lateral (
-    select *
-    from outbox_message as m
-    where m.partition = w.partition
-      and m.priority = w.priority
-      and m.seq >= w.first_seq
-      and m.key_hash <> all (in_flight)
-      and (nothing_blocked or not exists (
-        select from outbox_key_block as b
-        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
-      ))
-    order by m.seq
-    limit most
-  ) as m
-  limit most;
-end
-$function$;
-
--- Written by migration 7 of quorate_outbox.
-CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer, without_topics text[])
- RETURNS SETOF outbox_message
- LANGUAGE plpgsql
- STABLE
- SET enable_bitmapscan TO 'off'
- SET enable_seqscan TO 'off'
- SET enable_sort TO 'off'
- SET plan_cache_mode TO 'force_custom_plan'
- SET jit TO 'off'
-AS $function$
-declare
-  present text := outbox_numbering();
-  -- The planner then skips the check of each message's key.
-  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
-  starts bigint[] := array(
-    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
-    from unnest(wanted) as w (partition)
-  );
-begin
-  return query
-  select m.*
-  from unnest(array[1, 0, -1]) as l (priority)
-  -- It depends on the priority, so that the planner cannot swap the two loops.
-  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
-  cross join lateral (
-    select *
-    from outbox_message as m
-    where m.partition = w.partition
-      and m.priority = w.priority
-      and m.seq >= w.first_seq
-      and m.key_hash <> all (in_flight)
-      and m.topic <> all (without_topics)
-      and (nothing_blocked or not exists (
-        select from outbox_key_block as b
-        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
-      ))
-    order by m.seq
-    limit most
-  ) as m
-  limit most;
-end
-$function$;
-
 -- Written by migration 13 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_fetch_heads(wanted integer[], in_flight integer[], most integer, depth integer, only_topics text[], without_topics text[])
  RETURNS TABLE(partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json, attempts integer, created_at timestamp with time zone, is_last boolean)
@@ -1152,33 +1065,6 @@ begin
     end loop;
   end loop;
   return numbers;
-end
-$function$;
-
--- Written by migration 2 of quorate_queue.
-CREATE OR REPLACE FUNCTION queue_take(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean)
- RETURNS SETOF queue_message
- LANGUAGE plpgsql
- SET enable_bitmapscan TO 'off'
- SET enable_seqscan TO 'off'
- SET enable_sort TO 'off'
- SET jit TO 'off'
-AS $function$
-declare
-  places tid[];
-begin
-  execute format(
-    'select array(
-      select ctid from queue_message
-      where group_name = $1 and topic = any ($2) and (holder is null or until < clock_timestamp())
-      order by seq limit $3 for update %s)',
-    case when not ordered then 'skip locked' end
-  ) into places using wanted, topics, most;
-  return query
-  update queue_message
-  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'
-  where ctid = any (places)
-  returning *;
 end
 $function$;
 
@@ -1637,21 +1523,5 @@ from given u,
 where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored);
 end
 $function$;
-
--- Written by migration 14 of quorate_outbox.
-CREATE OR REPLACE PROCEDURE outbox_publish_hashed(IN topic text, IN key text, IN payload text, IN headers text, IN id text, IN priority integer, IN hash integer, IN slot integer)
- LANGUAGE plpgsql
-AS $procedure$
-declare
-  ignored integer;
-begin
-  if slot is not null then
-    ignored := outbox_lock_keys(array[hash]);
-  end if;
-  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
-  values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
-  perform outbox_notify('');
-end
-$procedure$;
 
 create sequence quorate_lock_fence start 1 increment 1 cache 1;

@@ -1382,6 +1382,12 @@ end
 $$`,
   'outbox-18': `-- Like outbox_dedupe_fetched, which release 1.1.0 still uses, but also for messages whose key is their id.
 create index outbox_dedupe_taken on outbox_dedupe (seq) where state = 1`,
+  'outbox-19.postgres': `-- Relays read with outbox_fetch_heads and outbox_fetch_keys, and publishers call outbox_insert or outbox_publish.
+drop function if exists outbox_fetch(integer[], integer[], integer);
+
+drop function if exists outbox_fetch(integer[], integer[], integer, text[]);
+
+drop procedure if exists outbox_publish_hashed(text, text, text, text, text, integer, integer, integer)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

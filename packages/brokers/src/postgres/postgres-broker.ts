@@ -49,6 +49,7 @@ export const queueSchema: MigrationSet = {
     { id: 3, name: 'take from partitions', sql: { postgres: sql['queue-3.postgres'] } },
     { id: 4, name: 'lanes', sql: { postgres: sql['queue-4.postgres'] } },
     { id: 5, name: 'count deliveries', sql: { postgres: sql['queue-5.postgres'] } },
+    { id: 6, name: 'drop queue_take', sql: { postgres: sql['queue-6.postgres'] } },
   ],
 };
 

@@ -257,6 +257,8 @@ begin
   returning *;
 end
 $$`,
+  'queue-6.postgres': `-- Members call queue_take_next.
+drop function if exists queue_take(text, text[], text, float8, integer, boolean)`,
   'queue-drop': `-- Parameters: group, topics, most rows.
 delete from queue_message
 where group_name = $1 and seq = any (array(

@@ -178,6 +178,11 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-18'],
         },
       },
+      {
+        id: 19,
+        name: 'drop unused routines',
+        sql: { postgres: sql['outbox-19.postgres'], mysql: [], sqlite: [] },
+      },
     ],
   };
 }
