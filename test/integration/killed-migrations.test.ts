@@ -86,7 +86,10 @@ test.for([
   await migrate(db, upTo(barrierSchema, id - 1));
   await db.query(String(other));
   for (let start = 0; start < 3; start++)
-    await expect(migrate(db, barrierSchema)).rejects.toMatchObject({ errno });
+    await expect(migrate(db, barrierSchema)).rejects.toMatchObject({
+      code: 'MIGRATION_UNRECORDED',
+      cause: { errno },
+    });
 
   // With the conflict out of the way, even a start that is killed goes on.
   await db.query(id === 1 ? 'drop table tx_barrier' : 'alter table tx_barrier drop column stamp');
@@ -100,7 +103,10 @@ test('a table with other columns does not pass for the result of a killed statem
   await db.query('create table tx_barrier (gid int primary key)');
   expect(await migrateUntilKilled(database, barrierSchema, 2)).toBe(true);
   expect((await db.query('select done from quorate_migration')).rows).toEqual([{ done: 0 }]);
-  await expect(migrate(db, barrierSchema)).rejects.toMatchObject({ errno: 1050 });
+  await expect(migrate(db, barrierSchema)).rejects.toMatchObject({
+    code: 'MIGRATION_UNRECORDED',
+    cause: { errno: 1050 },
+  });
 });
 
 test.for(DIALECTS)('on %s, a migration goes on if its index to drop is gone already', async (dialect) => {

@@ -22,7 +22,7 @@ export function backoffOption(
 ): (attempts: number) => number {
   if (given !== undefined && typeof given !== 'object')
     throw new InvalidOptionError(option, given, 'an object such as { minMs: 1000, maxMs: 60000 }');
-  optionNames('backoff', given ?? {}, { minMs: true, maxMs: true, factor: true, jitter: true });
+  optionNames(option, given ?? {}, { minMs: true, maxMs: true, factor: true, jitter: true });
   const growth = backoffOptions(given, { minMs, maxMs: 300_000 });
   try {
     backoffDelayMs(runtime, 1, growth);

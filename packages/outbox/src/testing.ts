@@ -43,7 +43,7 @@ export function outboxSpy<T extends object = Topics>(
       for (const check of checks) check();
       return outcomes;
     },
-    published<K extends keyof T & string>(
+    async published<K extends keyof T & string>(
       topic: K,
       payload?: Partial<T[K]>,
       options: { readonly timeoutMs?: number } = {},
@@ -51,7 +51,7 @@ export function outboxSpy<T extends object = Topics>(
       optionNames('OutboxSpy.published', options, { timeoutMs: true });
       const { timeoutMs = 5_000 } = options;
       numberOption('timeoutMs', timeoutMs, { min: 0 });
-      return new Promise<TopicMessage<K, T[K]>>((resolve, reject) => {
+      return await new Promise<TopicMessage<K, T[K]>>((resolve, reject) => {
         const check = (): void => {
           const found = messages.find((one) => one.topic === topic && contains(one.payload, payload));
           if (found === undefined) return;

@@ -26,7 +26,7 @@ describe('fair share of the partitions', () => {
       fc.property(
         names,
         fc.array(fc.nat(), { minLength: 1, maxLength: 64 }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Infinity }),
         (relays, owners, turns) => {
           // A partition's owner is an index into the relays; one beyond them is a relay that crashed.
           const held = new Map(relays.map((self) => [self, new Set<number>()]));

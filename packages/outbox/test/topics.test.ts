@@ -29,8 +29,7 @@ describe('the division of topics', () => {
       }
   });
 
-  it('leaves partitions whole among relays that are alike, and beside one that does not say its topics', () => {
+  it('leaves partitions whole among relays that are alike', () => {
     expect(plans(relaysOf(['a'], ['a']))).toEqual([undefined, undefined]);
-    expect(plans(relaysOf(['a'], ['b'], undefined)).slice(0, 2)).toEqual([undefined, undefined]);
   });
 });

@@ -1,4 +1,4 @@
-import { deferred } from '@quorate/runtime';
+import { deferred, optionNames } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import {
   type Dialect,
@@ -43,13 +43,17 @@ interface Place extends Pick<TransactionConformanceOptions, 'open' | 'transactio
 
 type Checks = Readonly<Record<string, (place: Place) => Promise<void>>>;
 
+const OPTIONS = { name: true, open: true, runner: true } as const;
+
 /** Registers the checks that every `SqlDatabase` must pass: one `it` for each, in a `describe`. */
 export function conformance(options: ConformanceOptions): void {
+  optionNames('conformance', options, OPTIONS);
   register('a SqlDatabase', { ...transactionChecks, ...databaseChecks }, options);
 }
 
 /** Registers the checks that an adapter of an ORM's transactions must pass. They are a part of {@link conformance}. */
 export function transactionConformance(options: TransactionConformanceOptions): void {
+  optionNames('transactionConformance', options, { ...OPTIONS, transaction: true });
   register('a SqlTransaction', transactionChecks, options, options.transaction);
 }
 

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Deadlines, processWide } from '@quorate/runtime/internal';
-import { Call } from './calls/open-calls.js';
+import type { Call } from './calls/open-calls.js';
 import type {
   Dialect,
   ServerDialect,
@@ -72,16 +72,8 @@ function resultOf<Row>(given: StatementResult | readonly StatementResult[]): Sql
   return { rows: rows as Row[], rowCount: rowCount ?? rows.length, command };
 }
 
-/** A body that a copy of 1.2.0 has made. It knows nothing of calls. */
-interface EarlierBody extends SqlConnection<Dialect> {
-  savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
-}
-
 /** All releases must share this name. Otherwise two copies would give their nested savepoints the same name. */
-const adopted = /* @__PURE__ */ processWide(
-  'sql#adopted',
-  () => new WeakMap<object, TransactionBody | EarlierBody>(),
-);
+const adopted = /* @__PURE__ */ processWide('sql#adopted', () => new WeakMap<object, TransactionBody>());
 
 /** How statements and savepoints run in a transaction that somebody else began. */
 export interface AdoptedClient<Client extends object> {
@@ -124,8 +116,7 @@ export function adoptWatched<Client extends object>(
   client: Client,
   adapter: WatchedClient<Client>,
 ): SqlTransaction {
-  const body = adoptedBody(client, adapter);
-  return handleOf('enter' in body ? body : besideEarlierBody(body, client, adapter));
+  return handleOf(adoptedBody(client, adapter));
 }
 
 /** {@link adoptWatched} for a proxy that may stand for another transaction at each use. `identity` names the present one. */
@@ -141,31 +132,12 @@ export function adoptProxy<Client extends object>(
 export function adoptedBody<Client extends object>(
   client: Client,
   adapter: WatchedClient<Client>,
-): TransactionBody | EarlierBody {
-  let body = adopted.get(client);
-  if (body === undefined) adopted.set(client, (body = new AdoptedTransaction(client, adapter)));
-  return body;
+): TransactionBody {
+  return adopted.getOrInsertComputed(client, () => new AdoptedTransaction(client, adapter));
 }
 
 function handleOf(body: TransactionBody): SqlTransaction {
   return new SavepointTransaction(body) as SqlTransaction<Dialect> as SqlTransaction;
-}
-
-/** A body that watches calls, and shares its savepoints with `earlier`. */
-function besideEarlierBody<Client extends object>(
-  earlier: EarlierBody,
-  client: Client,
-  adapter: WatchedClient<Client>,
-): TransactionBody {
-  if (adapter.nest === undefined) return new AdoptedTransaction(client, adapter, () => earlier);
-  // Only `earlier` knows the innermost client, so everything passes through it. The client names these savepoints.
-  const through: WatchedClient<Client> = {
-    dialect: adapter.dialect,
-    run: (_, text, values) => earlier.query(text, values),
-    nest: (_, work) => earlier.savepoint('quorate', () => work(client)),
-    enterCall: (call) => adapter.enterCall?.(call),
-  };
-  return new AdoptedTransaction(client, through, () => earlier, earlier);
 }
 
 class AdoptedTransaction<Client extends object> implements TransactionBody {
@@ -178,12 +150,12 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     client: Client,
     adapter: WatchedClient<Client>,
     readonly identity?: () => object,
-    connection?: SqlConnection<Dialect>,
   ) {
     this.#client = client;
     this.#adapter = adapter;
-    this.#connection =
-      connection ?? sqlConnection(adapter.dialect, (text, values) => adapter.run(this.#client, text, values));
+    this.#connection = sqlConnection(adapter.dialect, (text, values) =>
+      adapter.run(this.#client, text, values),
+    );
   }
 
   get dialect(): Dialect {
@@ -202,8 +174,7 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return result;
   }
 
-  /** A handle of 1.2.0 passes no `call`. */
-  async savepoint<T>(name: string, work: () => Promise<T>, call = new Call(false)): Promise<T> {
+  async savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
     call.check();
     if (this.#adapter.nest !== undefined) {
       const outer = this.#client;
@@ -273,12 +244,15 @@ export interface DatabaseOptions {
   readonly schema?: string | undefined;
 }
 
+/** The names of {@link DatabaseOptions}. */
+export const DATABASE_OPTION_NAMES = { runtime: true, schema: true } as const;
+
 /** Makes a database of a driver: the way to write an adapter for another one. */
 export function createDatabase<D extends Dialect>(
   driver: SqlDriver<D>,
   options: DatabaseOptions = {},
 ): SqlDatabase<D> {
-  return databaseOn(driver, options, undefined);
+  return databaseOn(driver, optionNames('createDatabase', options, DATABASE_OPTION_NAMES), undefined);
 }
 
 /** {@link createDatabase} for a driver whose pool may have a listener. */
@@ -292,6 +266,8 @@ export function databaseOn<D extends Dialect>(
     : new PooledDatabase(driver, runtime, listener);
   return inSchema(database as SqlDatabase<D>, schema);
 }
+
+const STATEMENT_OPTIONS = { signal: true, timeoutMs: true, urgent: true } as const;
 
 class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
@@ -335,18 +311,22 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     return this.internals;
   }
 
-  query<Row>(text: string, given?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
-    optionNames('SqlDatabase.query', options ?? {}, { signal: true, timeoutMs: true, urgent: true });
+  async query<Row>(
+    text: string,
+    given?: readonly unknown[],
+    options?: StatementOptions,
+  ): Promise<SqlResult<Row>> {
+    optionNames('SqlDatabase.query', options ?? {}, STATEMENT_OPTIONS);
     // The statement has to wait for a connection.
     const values = copyValues(given);
     const isBare =
       options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true;
-    if (isBare && !this.#share.hasLentLast) return this.#connection.query<Row>(text, values);
+    if (isBare && !this.#share.hasLentLast) return await this.#connection.query<Row>(text, values);
     const source = options?.urgent === true ? this.#urgent : this.#share.plain;
-    return runStatement(source, this.watchdog, { text, values }, options ?? {}) as Promise<SqlResult<Row>>;
+    return (await runStatement(source, this.watchdog, { text, values }, options ?? {})) as SqlResult<Row>;
   }
 
-  transaction<T>(
+  async transaction<T>(
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
@@ -362,10 +342,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
       : [options.urgent === true ? this.#urgent : this.#share.plainFor(options), work];
-    return runTransaction(source, this.watchdog, run, options, this.internals.hints);
+    return await runTransaction(source, this.watchdog, run, options, this.internals.hints);
   }
 
-  session<T>(
+  async session<T>(
     work: (connection: SqlConnection<Dialect>) => Promise<T>,
     options: SessionOptions = {},
   ): Promise<T> {
@@ -373,11 +353,11 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
       : [this.#share.plainFor(options), work];
-    return runSession(source, this.watchdog, run, options);
+    return await runSession(source, this.watchdog, run, options);
   }
 }
 
-/** The turns that the running code is inside. All databases share it, because on Node 20 each storage slows every promise for good. */
+/** The turns that the running code is inside. */
 const turns = /* @__PURE__ */ new AsyncLocalStorage<readonly { readonly db: object; active: boolean }[]>();
 
 /**
@@ -391,8 +371,9 @@ class SingleDatabase extends PooledDatabase {
   override async query<Row>(
     text: string,
     given?: readonly unknown[],
-    { signal, timeoutMs }: StatementOptions = {},
+    options: StatementOptions = {},
   ): Promise<SqlResult<Row>> {
+    const { signal, timeoutMs } = optionNames('SqlDatabase.query', options, STATEMENT_OPTIONS);
     const values = copyValues(given);
     using limit = new StatementLimit(this.watchdog, signal, limitOption('timeoutMs', timeoutMs));
     return await limit.wait(this.#inTurn(limit.signal, () => super.query<Row>(text, values)));

@@ -69,7 +69,7 @@ export class Hints {
    * session. So they wait in no queue, and are not lost when the caller ends the pool at once.
    */
   sendAfterCommit(hints: ReadonlyMap<string, string>, session: Session): void {
-    const isSent = [...hints.values()].some((hint) => hint !== LOCAL_HINT);
+    const isSent = hints.values().some((hint) => hint !== LOCAL_HINT);
     const isKept = isSent && this.#sending === undefined && this.listener !== undefined;
     if (!isKept) session.release();
     detached(() => {

@@ -1,4 +1,4 @@
-import { deadline, errorCode, optionNames, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import { deadline, errorCode, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlConnection, SqlDatabase } from './contract.js';
 import { SqlError } from './errors.js';
 
@@ -51,7 +51,6 @@ export async function checkOwnSession(
     readonly timeoutMs?: number;
   } = {},
 ): Promise<void> {
-  optionNames('checkOwnSession', options, { runtime: true, signal: true, timeoutMs: true });
   const { runtime = systemRuntime, signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
   const { mark, read } = STATEMENTS[db.dialect];
   const token = randomId(runtime);

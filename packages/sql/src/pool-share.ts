@@ -271,7 +271,7 @@ function limitOf(size: number): number {
   return size > 0 ? size : Infinity;
 }
 
-/** The state of a pool beside its places. It is stored apart, because a copy of 1.5.0 may have made the places. */
+/** The state of a pool beside its places. Other copies of this package find both by their names in `processWide`. */
 interface PoolState {
   /** The connections that Quorate keeps for good, without those of listeners. */
   kept: number;

@@ -20,7 +20,7 @@ export interface TransactionBody
   undoable?<T>(name: string, work: () => Promise<T>, call: Call): Promise<T>;
 }
 
-/** Copies of all releases share these. One that 1.2.0 has opened lacks the optional members. */
+/** An open savepoint. All copies of this package in a process share it, so its members keep their names. */
 interface Savepoint {
   /** The identity of its transaction. */
   readonly body: object;
@@ -28,13 +28,13 @@ interface Savepoint {
   /** The savepoint that the code which opened this one belongs to, perhaps of another transaction. */
   readonly caller: Savepoint | undefined;
   /** The savepoint around this one. */
-  readonly parent?: Savepoint | undefined;
+  readonly parent: Savepoint | undefined;
   /** The savepoint itself, as a call in its transaction. */
-  readonly call?: Call;
+  readonly call: Call;
   /** The calls that began inside. */
-  readonly calls?: OpenCalls;
+  readonly calls: OpenCalls;
   /** Set when its work has thrown. A later statement would arrive after the rollback, and stay. */
-  hasFailed?: boolean;
+  hasFailed: boolean;
 }
 
 /** The savepoint that the running code belongs to. */
@@ -79,7 +79,7 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
       if (this.#isRolledBack()) return refusedStatement();
       this.#checkTurn();
       const send = (): Promise<SqlResult<Row>> => this.#body.query<Row>(text, values);
-      return innermost.get(this.#identity)?.call?.send(send) ?? send();
+      return innermost.get(this.#identity)?.call.send(send) ?? send();
     } catch (error) {
       return Promise.reject(asError(error));
     }
@@ -140,14 +140,14 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     } finally {
       call.end();
       if (parent === undefined) innermost.delete(identity);
-      else if (parent.call?.hasEnded !== true) innermost.set(identity, parent);
+      else if (!parent.call.hasEnded) innermost.set(identity, parent);
     }
   }
 
   #enter(call: Call): boolean {
     const inside = this.#enclosing() ?? this.#own;
     for (let savepoint = inside; savepoint !== undefined; savepoint = savepoint.parent)
-      savepoint.calls?.add(call);
+      savepoint.calls.add(call);
     return this.#body.enter(call) || inside !== undefined;
   }
 
@@ -156,9 +156,9 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     const open = innermost.get(this.#identity);
     const enclosing = this.#enclosing();
     // The work of a savepoint runs on after a rollback around it.
-    if (enclosing?.call?.hasEnded === false && enclosing.call.isAbandoned) return true;
+    if (enclosing?.call.hasEnded === false && enclosing.call.isAbandoned) return true;
     if (open !== this.#own && open !== enclosing) return false;
-    return open?.hasFailed === true || open?.call?.isAbandoned === true;
+    return open !== undefined && (open.hasFailed || open.call.isAbandoned);
   }
 
   #checkTurn(): void {

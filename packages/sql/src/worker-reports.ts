@@ -1,26 +1,22 @@
 /** The table in which running workers say which queues they take. */
 import { REPORT_MS, type WorkerReports } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from './contract.js';
-import { isRetryable, isUndefinedTable } from './core/classify.js';
+import { isRetryable } from './core/classify.js';
 import { NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
+import { withSchema } from './migrations/missing-schema.js';
 
 type Text = string | Uint8Array;
 
-/** The reports in `table`, of a database with deadlines. Before its migration has run, there are none. */
-export function sqlWorkerReports(db: SqlDatabase<Dialect>, table: string): WorkerReports {
+/** The reports in `table`, of a database with deadlines. `schema` names the migrations that make the table. */
+export function sqlWorkerReports(db: SqlDatabase<Dialect>, table: string, schema: string): WorkerReports {
   const now = NOW_MS[db.dialect];
   const replace =
     db.dialect === 'mysql'
       ? 'on duplicate key update report = values(report), expires_at = values(expires_at)'
       : 'on conflict (owner) do update set report = excluded.report, expires_at = excluded.expires_at';
-  const run = async <Row>(text: string, values: string[], urgent = false): Promise<readonly Row[]> => {
-    try {
-      return (await db.query<Row>(withPlaceholders(db.dialect, text), values, { urgent })).rows;
-    } catch (error) {
-      if (isUndefinedTable(error)) return [];
-      throw error;
-    }
-  };
+  const run = async <Row>(text: string, values: string[], urgent = false): Promise<readonly Row[]> =>
+    (await withSchema(schema, () => db.query<Row>(withPlaceholders(db.dialect, text), values, { urgent })))
+      .rows;
   let isFirst = true;
   return {
     async write(owner, report) {

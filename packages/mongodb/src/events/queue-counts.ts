@@ -45,7 +45,7 @@ export function messagesOn(
   return { hint: BY.key, filter: queuedIn(topic) };
 }
 
-/** See `QueueStore.topics`. It steps through an index from each topic to the next. */
+/** Up to `MAX_QUEUES` topics that have messages on a shelf. It steps through an index from each topic to the next. */
 export async function topicsOn(statements: Statements, shelf: Shelf): Promise<string[]> {
   const topics: string[] = [];
   while (topics.length < MAX_QUEUES) {
@@ -116,11 +116,6 @@ export function queueStore(statements: Statements): QueueStore {
       return found.length > 0;
     },
     relays: async () => (await new LeaseDocument(statements).read()).liveRelays,
-    async topics(shelf) {
-      if (shelf === 'queued') await statements.catchUp();
-      return topicsOn(statements, shelf);
-    },
-    count: (shelf, topic, dueOnly) => countTopics(statements, shelf, [topic], dueOnly),
     async countAll(shelf, dueOnly) {
       if (shelf === 'queued') await statements.catchUp();
       const groups: TopicGroup[] = [];

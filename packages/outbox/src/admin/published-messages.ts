@@ -28,6 +28,8 @@ import { adminStoreOf, storesOf } from '../stores/stores-of.js';
 import type { AdminStore, KeptRow, PublishedChoice } from '../store-contracts/admin-store.js';
 import type { PublishedFilter, PublishedMessage } from '../store-contracts/admin-types.js';
 
+const FILTER = { id: true, topic: true, key: true, content: true, since: true, until: true } as const;
+
 /** Small, because producers of the same keys wait for each page. */
 const REPLAY_PAGE = 100;
 
@@ -41,15 +43,7 @@ export async function findPublished(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly limit?: number | undefined } = {},
 ): Promise<PublishedMessage[]> {
-  optionNames('findPublished', options, {
-    id: true,
-    topic: true,
-    key: true,
-    content: true,
-    since: true,
-    until: true,
-    limit: true,
-  });
+  optionNames('findPublished', options, { ...FILTER, limit: true });
   const { limit = 100, ...filter } = options;
   const [choice, most] = [choiceOf(filter), integerOption('limit', limit, { min: 1, max: 10_000 })];
   return adminStoreOf(connection).findPublished(choice, most);
@@ -89,17 +83,7 @@ export async function replayPublished(
   db: SqlDatabase<Dialect> | EventDatabase,
   options: ReplayOptions,
 ): Promise<number> {
-  optionNames('replayPublished', options, {
-    id: true,
-    topic: true,
-    key: true,
-    content: true,
-    since: true,
-    until: true,
-    services: true,
-    keepIds: true,
-    runtime: true,
-  });
+  optionNames('replayPublished', options, { ...FILTER, services: true, keepIds: true, runtime: true });
   const { runtime = systemRuntime, services, keepIds, ...filter } = options;
   const choice = choiceOf(filter);
   const groups = services === undefined ? [undefined] : servicesOption(services);
@@ -174,9 +158,7 @@ function servicesOption(services: readonly string[]): string[] {
 }
 
 function choiceOf(filter: PublishedFilter): PublishedChoice {
-  // A mistyped filter must not choose everything.
-  const names = { id: true, topic: true, key: true, content: true, since: true, until: true } as const;
-  const { id, topic, key, content, since, until } = optionNames('options', filter, names);
+  const { id, topic, key, content, since, until } = filter;
   for (const [name, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(name, value);
   if (content === '') throw new InvalidOptionError('content', content, 'a text that is not empty');

@@ -10,6 +10,7 @@ import {
   type PublishedFilter,
   redrive,
   replayPublished,
+  topicAdmin,
 } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 import { redacted } from '@quorate/runtime/internal';
@@ -25,7 +26,7 @@ import { discardOne } from '../admin/discard-one.js';
 import { adminStoreOf } from '../stores/stores-of.js';
 import { type CommandDatabase, withOutbox } from './command-database.js';
 import { columns } from '../core/columns.js';
-import { pausedTopics, topicCommands } from './topic-commands.js';
+import { topicCommands } from './topic-commands.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
 const filters = {
@@ -56,7 +57,7 @@ const status: CliCommand = {
       const texts = {
         relays: relays.join(', '),
         unhandledTopics: unhandledTopics.join(', '),
-        pausedTopics: (await pausedTopics(db)).join(', '),
+        pausedTopics: (await topicAdmin(db).paused()).join(', '),
       };
       const lists =
         values['json'] === undefined ? {} : { relayList: relays, unhandledTopicList: unhandledTopics };

@@ -1,8 +1,8 @@
 /** The commands that pause, resume and empty a topic. */
-import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox';
+import { topicAdmin } from '@quorate/outbox';
 import { identifierOption, type QueueAddress } from '@quorate/runtime';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
-import { type CommandDatabase, withOutbox } from './command-database.js';
+import { withOutbox } from './command-database.js';
 
 const topic: CliOption = {
   value: 'TOPIC',
@@ -35,16 +35,6 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
         return { paused: await topics.paused() };
       }),
   };
-}
-
-/** The paused topics for `status`, which also runs before an upgrade has migrated the tables. */
-export function pausedTopics(db: CommandDatabase): Promise<string[]> {
-  return topicAdmin(db)
-    .paused()
-    .catch((error: unknown) => {
-      if (error instanceof OutboxNotMigratedError) return [];
-      throw error;
-    });
 }
 
 /** The commands by their names. */

@@ -259,9 +259,7 @@ export class InFlight<M extends Deliverable> {
 
   #keysOf({ topic }: M): Map<number, number> {
     const name = this.#shape === 'key' ? topic : '';
-    let keys = this.#perKey.get(name);
-    if (keys === undefined) this.#perKey.set(name, (keys = new Map<number, number>()));
-    return keys;
+    return this.#perKey.getOrInsertComputed(name, () => new Map());
   }
 
   #count(message: M, by: 1 | -1): void {

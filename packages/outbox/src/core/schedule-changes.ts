@@ -14,7 +14,7 @@ export function followSchedule(
   startedAt: number,
   takeTicks: (calendar: Calendar) => void,
 ): void {
-  // A process that started later may be gone again, and otherwise repeats its change. Earlier releases pass changes by.
+  // A process that started later may be gone again, and otherwise repeats its change.
   const changes = (state.changes ?? []).filter(({ since }) => state.doneUntil <= since && since <= startedAt);
   if ((changes.at(-1) ?? state).schedule !== own.text) changes.push({ schedule: own.text, since: startedAt });
   const calendarOf = (text: string): Calendar => (text === own.text ? own : (calendarFromText(text) ?? own));

@@ -14,8 +14,8 @@ export interface TopicSet {
 /** A relay that is alive. */
 export interface LiveRelay {
   readonly owner: string;
-  /** The topics of its handlers, sorted; null if one function takes all. Undefined for a release that does not say. */
-  readonly topics: readonly string[] | null | undefined;
+  /** The topics of its handlers, sorted; null if one function takes all. */
+  readonly topics: readonly string[] | null;
 }
 
 /** Whether the set has the topic. */
@@ -29,8 +29,8 @@ export function overlap(a: TopicSet, b: TopicSet): boolean {
 }
 
 /**
- * The topics that `self` takes in each partition where it takes any. Undefined when whole partitions are divided: all relays
- * take the same topics, or one of them knows no other way.
+ * The topics that `self` takes in each partition where it takes any. Undefined when all relays take the same topics, and so
+ * divide whole partitions.
  *
  * The relays with a handler for a topic take its partitions in turns, and so do those with one function for all topics that
  * have no handler. Relays that see the same relays alive thus give each topic of a partition to exactly one.
@@ -41,7 +41,7 @@ export function planClaims(
   partitions: number,
 ): Map<number, TopicSet> | undefined {
   const isAlike = ({ topics }: LiveRelay): boolean => JSON.stringify(topics) === JSON.stringify(self.topics);
-  if (others.every(isAlike) || others.some(({ topics }) => topics === undefined)) return undefined;
+  if (others.every(isAlike)) return undefined;
   const isOurTurn = (partition: number, takes: (other: LiveRelay) => boolean): boolean => {
     const rivals = others.filter(takes);
     return partition % (rivals.length + 1) === rivals.filter(({ owner }) => owner < self.owner).length;

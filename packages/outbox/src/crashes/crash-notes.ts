@@ -12,7 +12,7 @@
  * the limit              never again: it becomes a dead letter
  * ```
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { randomId, type Runtime, type Timer } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { OutboxError } from '../errors.js';
@@ -122,7 +122,7 @@ export class CrashNotes {
   /** Takes all notes of this process back, so that its orderly end is no crash. Never rejects. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    const isInRecord = [...this.#known.values()].some((processes) => processes.includes(this.#self));
+    const isInRecord = this.#known.values().some((processes) => processes.includes(this.#self));
     const isOwing = isInRecord || this.#retry !== undefined || this.#running.size + this.#cleared.size > 0;
     this.#retry?.cancel();
     this.#running.clear();
@@ -185,5 +185,5 @@ export class CrashNotes {
 }
 
 function nameOf({ topic, id }: Identified): string {
-  return createHash('sha256').update(`${topic}\u0000${id}`).digest('hex').slice(0, 16);
+  return hash('sha256', `${topic}\u0000${id}`).slice(0, 16);
 }

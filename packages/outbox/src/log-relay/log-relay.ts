@@ -201,9 +201,9 @@ class LogRelay<T extends object> implements Relay {
     );
   }
 
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
     optionNames('Relay.close', options, { drainMs: true });
-    return (this.#closed ??= this.#close(drainOption(options.drainMs)));
+    await (this.#closed ??= this.#close(drainOption(options.drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -120,7 +120,7 @@ function lossOfInstance(value: object): Loss | undefined {
   if (types.isMap(value)) return lost('a Map', '{}', 'Object.fromEntries(map)');
   if (types.isRegExp(value)) return lost('a RegExp', '{}', 'its source');
   if (types.isPromise(value)) return lost('a Promise', '{}', 'its result; is an await missing?');
-  if (types.isNativeError(value)) return lost('an Error', 'an object without its message', 'its message');
+  if (Error.isError(value)) return lost('an Error', 'an object without its message', 'its message');
   if (types.isAnyArrayBuffer(value) || types.isDataView(value))
     return lost('binary data', '{}', 'base64 text');
   const name = Object.prototype.toString.call(value).slice('[object '.length, -1);

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   choiceOption,
   describeError,
@@ -279,7 +279,7 @@ export function timeOption(option: string, time: unknown): number {
  * the database changes it.
  */
 export function hashKey(key: string): number {
-  return createHash('sha256').update(key).digest().readInt32BE(0);
+  return hash('sha256', key, 'buffer').readInt32BE(0);
 }
 
 function checkHeaders(option: string, headers: unknown): Readonly<Record<string, string>> {
@@ -317,7 +317,7 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
 }
 
 function refuseLoss(at: string, payload: unknown, changes: ValueChanges | undefined): void {
-  // Node 26 writes JSON of any depth, so this walk can be the first to run out of stack.
+  // `JSON.stringify` writes any depth, so this walk can be the first to run out of stack.
   const loss = unlessTooDeep(
     () => findLoss(payload, changes),
     () => ({ path: '', problem: 'is nested too deeply; flatten it' }),

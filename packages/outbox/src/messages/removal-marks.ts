@@ -2,7 +2,7 @@
  * The marks that make a topic removable. They are entries in the list of paused topics, which every heartbeat reads anyway.
  * Each begins with a control character, so no topic can have its name.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 /** The first character of every mark. */
 export const MARK_PREFIX = '\u001f';
@@ -14,7 +14,7 @@ export function isMark(entry: string): boolean {
 
 /** The mark that asks all relays to record the starts of a topic. */
 export function requestMark(topic: string): string {
-  return MARK_PREFIX + createHash('sha256').update(topic).digest('hex').slice(0, 32);
+  return MARK_PREFIX + hash('sha256', topic).slice(0, 32);
 }
 
 /** The requests among the entries. */

@@ -14,8 +14,7 @@ export interface HandlerLimits {
 
 /** The clock of a time limit, and the start of the work that it limits. */
 export interface StoppableClock {
-  /** Missing in a relay of release 1.1.0. */
-  readonly limits?: HandlerLimits | undefined;
+  readonly limits: HandlerLimits;
   /** Stops the clock until the result is called. The result is idempotent. */
   stopClock(): () => void;
   /** Says that none of the user's code runs until the result is called. A relay that stops meanwhile aborts the signal at once. */

@@ -1,11 +1,11 @@
 /**
  * The locks that keep the messages of a key in the order of their commits.
  *
- * Keys share 4,096 slots, which earlier releases lock exclusively. A transaction with thousands of keys would hold nearly all of
- * them. So it only shares the slots, which still excludes those releases, and locks a row for each key. PostgreSQL has this in
- * `outbox_lock_keys`.
+ * Keys share 4,096 slots, and an exclusive lock of a slot stops all its keys. A transaction with thousands of keys would hold
+ * nearly all slots. So it only shares them, which still excludes a publisher that locks whole slots, and locks a row for each key.
+ * PostgreSQL has this in `outbox_lock_keys`.
  */
-import { type Dialect, isUndefinedTable, mysqlErrorNumber, type SqlTransaction } from '@quorate/sql';
+import { type Dialect, mysqlErrorNumber, type SqlTransaction } from '@quorate/sql';
 import type { MessageRow } from '../messages/message.js';
 import { listOf } from '../database/plain-sql.js';
 import { LOCK_SLOTS } from '../database/schemas.js';
@@ -29,7 +29,7 @@ export function hashesToLock(rows: readonly MessageRow[]): number[] {
 }
 
 /**
- * Locks keys until `tx` ends: one in a single statement, and several in two. Before the migration, or without rights on its table,
+ * Locks keys until `tx` ends: one in a single statement, and several in two. Without privileges on `outbox_key_lock`,
  * it takes the slots exclusively. A statement that fails does not end a transaction in MySQL.
  */
 export async function lockKeysInMysql(tx: SqlTransaction<Dialect>, hashes: readonly number[]): Promise<void> {
@@ -47,7 +47,7 @@ export async function lockKeysInMysql(tx: SqlTransaction<Dialect>, hashes: reado
     }
     await tx.query(`insert into outbox_key_lock (bucket) ${rows} on duplicate key update bucket = bucket`);
   } catch (error) {
-    if (!isUndefinedTable(error) && mysqlErrorNumber(error) !== TABLE_ACCESS_DENIED) throw error;
+    if (mysqlErrorNumber(error) !== TABLE_ACCESS_DENIED) throw error;
     await tx.query(`select slot ${slots} order by slot for update`);
   }
 }

@@ -12,7 +12,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { reportExtraArgument, ValueChanges } from '@quorate/runtime/internal';
+import { ValueChanges } from '@quorate/runtime/internal';
 import {
   type Dialect,
   inSchema,
@@ -49,14 +49,14 @@ import {
 } from '../messages/message.js';
 import { DIALECTS } from '../database/plain-sql.js';
 import { checkPayload, type PayloadSchema } from '../messages/payload-schema.js';
-import { delayCheck, unknownFieldCheck } from './unknown-fields.js';
+import { checkFields, checkThirdArgument, delayCheck } from './message-fields.js';
 import { sendSpan } from '../messages/spans.js';
 import type { OutboxStatus } from '../store-contracts/admin-types.js';
 import { readStatus } from './status.js';
 import { claimIdsInSql, withoutRepeats } from './once-ids.js';
 import { debounceEndInSql, limitDebounces } from './dedupe-keys.js';
 
-/** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
+/** Options of {@link createOutbox}. `onError` or `logger` is told once of a delay that has no effect. */
 export interface OutboxOptions<T extends object = Topics> extends ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
@@ -214,9 +214,7 @@ export function routedOutbox(
   const { schemas, headers, onPublish } = options;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
-  const report = errorReporter(runtime, options);
-  const checkFields = unknownFieldCheck(report);
-  const checkDelay = delayCheck(runtime, report);
+  const checkDelay = delayCheck(runtime, errorReporter(runtime, options));
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
@@ -268,8 +266,8 @@ export function routedOutbox(
   function draftOf(given: OutgoingMessage, at: string, common: Readonly<Record<string, string>>): Draft {
     const changes = new ValueChanges();
     const message = readMessage(given, at, ids, bounds, common, changes);
+    checkFields(at, given);
     const kept = store.keep(given.payload);
-    checkFields(given);
     checkDelay(given);
     if (schemas === undefined) changes.warn(message.topic, `${at}.payload`);
     const schemaCheck =
@@ -318,13 +316,11 @@ export function routedOutbox(
   }
   return {
     ...(slot === undefined && { [TEMPLATES]: templates }),
-    publish(given, messages, extra?: unknown) {
-      reportExtraArgument(
-        extra,
-        'a message has its options beside the payload, as in publish(tx, { topic, payload, delayMs })',
-      );
-      return callIn(given, (view) => publish(view, messages, given));
-    },
+    publish: (given, messages, extra?: unknown) =>
+      callIn(given, async (view) => {
+        checkThirdArgument(extra);
+        return await publish(view, messages, given);
+      }),
     async status(connection) {
       if (stores !== undefined) return sessionStores(connection).admin.status();
       if (slot !== undefined)

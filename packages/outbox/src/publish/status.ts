@@ -20,7 +20,7 @@ async function unhandledTopics(connection: SqlConnection<Dialect>): Promise<stri
      where lease_until > ${connection.dialect === 'postgres' ? 'clock_timestamp()' : '{now}'}`,
   );
   const taken = relays.rows.map((row) => liveRelay(row).topics);
-  if (taken.some((topics) => topics === null || topics === undefined)) return [];
+  if (taken.includes(null)) return [];
   const handled = new Set(taken.flat());
   const { rows } = await connection.query<{ topic: string | Uint8Array }>(
     'select distinct topic from outbox_message',

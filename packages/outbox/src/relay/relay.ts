@@ -229,11 +229,11 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
     };
   }
 
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
     optionNames('Relay.close', options, { drainMs: true });
     const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
-    return this.#closed;
+    await this.#closed;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -13,7 +13,7 @@ import type { EventDatabase } from '../database/event-database.js';
 import { OutboxError } from '../errors.js';
 import { isMark } from '../messages/removal-marks.js';
 import type { EventStores, StoreLimits } from '../store-contracts/event-stores.js';
-import type { QueueStore, Shelf, TopicGroup } from '../store-contracts/queue-store.js';
+import type { TopicGroup } from '../store-contracts/queue-store.js';
 import { storesOf } from '../stores/stores-of.js';
 import type { RelayParts } from './parts.js';
 
@@ -110,7 +110,7 @@ function topicTables(stores: EventStores, limits: StoreLimits): QueueTables {
     async read(owedOnly) {
       const tallies: Tally[] = [];
       for (const shelf of ['queued', 'scheduled', ...(owedOnly ? [] : ['dead' as const])] as const)
-        tallies.push(...(await groupsOn(store, shelf, owedOnly)).flatMap(talliesOf));
+        tallies.push(...(await store.countAll(shelf, owedOnly)).flatMap(talliesOf));
       const relays = await store.relays();
       return {
         tallies,
@@ -120,14 +120,6 @@ function topicTables(stores: EventStores, limits: StoreLimits): QueueTables {
       };
     },
   };
-}
-
-async function groupsOn(store: QueueStore, shelf: Shelf, dueOnly: boolean): Promise<readonly TopicGroup[]> {
-  if (store.countAll !== undefined) return store.countAll(shelf, dueOnly);
-  const groups: TopicGroup[] = [];
-  for (const topic of await store.topics(shelf))
-    for (const group of await store.count(shelf, topic, dueOnly)) groups.push({ ...group, topic });
-  return groups;
 }
 
 function talliesOf({ topic: queue, hold, count, failed, oldestAt, now }: TopicGroup): Tally[] {

@@ -90,9 +90,9 @@ export function schedulesOn<T extends object>(
     drain: ((limits?: DrainOptions) => poller.drain(limits)) as Schedules['drain'],
     nextDueMs: () => poller.nextDueMs(),
     health: () => poller.health(),
-    close(limits = {}) {
+    async close(limits = {}) {
       optionNames('Schedules.close', limits, { drainMs: true });
-      return poller.close(drainOption(limits.drainMs));
+      await poller.close(drainOption(limits.drainMs));
     },
     [Symbol.asyncDispose]: () => poller.close(drainOption(undefined)),
   };

@@ -26,10 +26,9 @@ export interface QueueStore {
   /** Whether any message is queued or due. One statement. */
   hasWork(): Promise<boolean>;
   relays(): Promise<readonly LiveRelay[]>;
-  /** Up to `MAX_QUEUES` topics that have messages there. */
-  topics(shelf: Shelf): Promise<string[]>;
-  /** Counts up to `QUEUE_CAP` messages. With `dueOnly`, it leaves out those whose time has not come. */
-  count(shelf: Shelf, topic: string, dueOnly: boolean): Promise<readonly MessageGroup[]>;
-  /** `count` for all `topics`, in few statements. A store of 1.1.0 lacks it. */
-  countAll?(shelf: Shelf, dueOnly: boolean): Promise<readonly TopicGroup[]>;
+  /**
+   * Counts up to `QUEUE_CAP` messages for each of up to `MAX_QUEUES` topics, in few statements. With `dueOnly`, it leaves out
+   * those whose time has not come.
+   */
+  countAll(shelf: Shelf, dueOnly: boolean): Promise<readonly TopicGroup[]>;
 }

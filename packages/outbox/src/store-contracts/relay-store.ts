@@ -133,12 +133,12 @@ export interface RelayStoreOptions<Database> {
   readonly topics: () => readonly string[] | null;
 }
 
-/** A relay as its rows describe it. `topics` is null if it has no row that says them. */
+/** A relay as its rows describe it. One that returns after it was buried may lack its topics until its next heartbeat, and counts as taking all. */
 export function liveRelay(row: {
   readonly owner: string | Uint8Array;
   readonly topics: string | null;
 }): LiveRelay {
-  const topics = row.topics === null ? undefined : (JSON.parse(row.topics) as LiveRelay['topics']);
+  const topics = JSON.parse(row.topics ?? 'null') as LiveRelay['topics'];
   return { owner: textOf(row.owner), topics };
 }
 

@@ -90,7 +90,8 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     await y.release(await y.take(only('b'), signal));
     expect(await x.renew(ofX, signal)).toEqual(ofX);
 
-    // Beside relays that do not say their topics, as those of older releases, it takes whole partitions.
+    // Beside relays with the same topics, it takes whole partitions.
+    await db.query(`insert into outbox_relay_topics (owner, topics) values ('x', '["a"]'), ('y', '["a"]')`);
     const whole = relay({ publish: { a: () => {} } });
     await whole.start();
     expect(whole.status().partitions).toEqual([1, 2, 3]);

@@ -178,7 +178,6 @@ const mikro = kept(
     discovery: { warnWhenNoEntities: false },
     forceUtcTimezone: true,
     ensureDatabase: false,
-    driverOptions: { postProcessResponse: () => [] },
   }),
   (one) => one.close(),
 );
@@ -234,7 +233,7 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
     await onTypeorm({ type: 'mysql', url: servers.mysql.url, charset: 'utf8mb4', ...MYSQL_STRINGS }),
   ],
   [
-    'MikroORM on pg, with a hook of Knex',
+    'MikroORM on pg, with times in UTC',
     'postgres',
     (work) => mikro.em.fork().transactional((em) => work(mikroormTransaction(em))),
   ],

@@ -35,11 +35,9 @@ export function intercept(target: object, name: string, interceptor: Interceptor
   Reflect.defineProperty(target, name, { configurable: true, writable: true, ...own, value });
 }
 
-/** The one watch of a connection. A copy of 1.3.0 may have made it, so rely on no later member. */
+/** The one watch of a connection. */
 export function watchOf(connection: object, dialect: ServerDialect): ClientWatch {
-  let watch = watches.get(connection);
-  if (watch === undefined) watches.set(connection, (watch = new ClientWatch(dialect)));
-  return watch;
+  return watches.getOrInsertComputed(connection, () => new ClientWatch(dialect));
 }
 
 /** The watch of a connection, if it has one. */

@@ -44,28 +44,33 @@ export interface ReaderSettings extends PgChangesOptions {
   readonly limit?: { readonly slots: Set<string>; readonly exceeded: AbortSignal } | undefined;
 }
 
-const OPTIONS = {
+/** The options that the sources of `@quorate/table-sync` pass on as they are. */
+export const STREAM_OPTIONS = {
   connect: true,
   slot: true,
   publication: true,
   snapshot: true,
-  checkpoint: true,
-  restorable: true,
-  reloadTables: true,
-  tables: true,
-  timeZone: true,
   types: true,
   maxChanges: true,
-  combine: true,
   maxBufferedBytes: true,
   timeoutMs: true,
   overdueMs: true,
   maxRetainedBytes: true,
   onAlive: true,
-  signal: true,
   runtime: true,
   onError: true,
   logger: true,
+} as const;
+
+const OPTIONS = {
+  ...STREAM_OPTIONS,
+  checkpoint: true,
+  restorable: true,
+  reloadTables: true,
+  tables: true,
+  timeZone: true,
+  combine: true,
+  signal: true,
 } as const;
 const SLOT_NAME = /^[a-z0-9_]{1,63}$/;
 

@@ -1,5 +1,5 @@
 /** The tables of a publication, and changes of them that the log does not show. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { quoteIdentifier } from '@quorate/sql';
 import { parentsFirst } from '../core/parents-first.js';
 import type { PgTable } from '../core/pgoutput.js';
@@ -170,7 +170,7 @@ const catalog = (publication: string, version: number): string => `
 const nameOf = ({ schema, name }: PgTableName): string => `${schema}\0${name}`;
 
 const hashOf = (value: unknown, digits: number): string =>
-  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, digits);
+  hash('sha256', JSON.stringify(value)).slice(0, digits);
 
 /**
  * Two hashes that both change when `alter table` computes new values for the rows. TRUNCATE, VACUUM FULL and CLUSTER change only
@@ -337,7 +337,7 @@ export class Publication {
     const { widths, hashes } = parseShape(shape);
     return hashes === undefined
       ? widths.length > this.tables.length
-      : [...hashes.keys()].some((oid) => !this.#byOid.has(oid));
+      : hashes.keys().some((oid) => !this.#byOid.has(oid));
   }
 
   /** Whether the stream describes a table as the catalog did. */

@@ -14,7 +14,6 @@ export class InvalidIdentifierError extends SqlError {
 /** PostgreSQL cuts longer names short without an error (NAMEDATALEN - 1). */
 const POSTGRES_MAX_BYTES = 63;
 const MYSQL_MAX_CHARACTERS = 64;
-const LONE_SURROGATE = /\p{Cs}/u;
 const BEYOND_BASIC_PLANE = /[\u{10000}-\u{10ffff}]/u;
 
 /**
@@ -33,7 +32,7 @@ function quoteOne(dialect: Dialect, name: string): string {
   if (typeof name !== 'string' || name === '')
     throw new InvalidIdentifierError(name, 'a name is a non-empty string');
   if (name.includes('\0')) throw new InvalidIdentifierError(name, 'it has a NUL character');
-  if (LONE_SURROGATE.test(name)) throw new InvalidIdentifierError(name, 'it is not well-formed Unicode');
+  if (!name.isWellFormed()) throw new InvalidIdentifierError(name, 'it is not well-formed Unicode');
   if (dialect !== 'mysql') {
     if (dialect === 'postgres' && Buffer.byteLength(name) > POSTGRES_MAX_BYTES) {
       throw new InvalidIdentifierError(name, `it has more than ${String(POSTGRES_MAX_BYTES)} bytes of UTF-8`);

@@ -3,7 +3,7 @@
  *
  * Databases keep what this makes of the migrations, so the result for a name that has shipped must never change.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect } from '../contract.js';
 
@@ -65,7 +65,7 @@ export function qualify(dialect: Dialect, schema: string | undefined, text: stri
       return OWN_NAME.test(name) ? `'${objectName(dialect, schema, name)}${signature}'` : token;
     }
     if (/^\d+$/.test(token) && BEFORE_LOCK_CLASS.test(before()))
-      return String(createHash('sha256').update(`${schema}.${token}`).digest().readUInt32BE() >>> 1);
+      return String(hash('sha256', `${schema}.${token}`, 'buffer').readUInt32BE() >>> 1);
     return token;
   });
 }

@@ -13,7 +13,7 @@
  * A slot that has passed that transaction cannot send it again. So it waits before it, and later rests only at positions that
  * are marked with a hash of it.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 /** Identifies a transaction within and across histories. */
 export interface Commit {
@@ -120,7 +120,7 @@ function startOf({ commitPosition, committedAtMs }: Commit): bigint {
 }
 
 function markOf({ commitPosition, committedAtMs }: Commit): bigint {
-  return BigInt(createHash('sha256').update(`${commitPosition}@${committedAtMs}`).digest().readUInt16BE());
+  return BigInt(hash('sha256', `${commitPosition}@${committedAtMs}`, 'buffer').readUInt16BE());
 }
 
 /** Reads a position as PostgreSQL writes it, such as `16/B374D848`. */

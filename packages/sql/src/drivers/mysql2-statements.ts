@@ -33,8 +33,7 @@ export function executePrepared(
   values: never[],
   done: Done,
 ): void {
-  let kept = prepared.get(connection);
-  if (kept === undefined) prepared.set(connection, (kept = new Map<string, Statement>()));
+  const kept = prepared.getOrInsertComputed(connection, () => new Map());
   kept.delete(statement.sql);
   for (const oldest of kept.values()) {
     if (kept.size < KEPT_STATEMENTS) break;

@@ -6,7 +6,7 @@ import {
   type Session,
   type SqlDatabase,
 } from '@quorate/sql';
-import { sqlConnection } from '@quorate/sql/internal';
+import { DATABASE_OPTION_NAMES, sqlConnection } from '@quorate/sql/internal';
 
 /** The result of a statement in PGlite. */
 interface PgliteResult {
@@ -31,7 +31,7 @@ export interface PgliteClient extends PgliteQueryable {
  * not tell them apart: never use it for locks, leaders or queues between instances of a service.
  */
 export function pgliteDatabase(pglite: PgliteClient, options: DatabaseOptions = {}): SqlDatabase {
-  optionNames('pgliteDatabase', options, { runtime: true, schema: true });
+  optionNames('pgliteDatabase', options, DATABASE_OPTION_NAMES);
   if (typeof (pglite as Partial<PgliteClient> | undefined)?.transaction !== 'function') {
     throw new InvalidOptionError('pglite', pglite, 'an instance of PGlite');
   }

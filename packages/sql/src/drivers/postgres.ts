@@ -13,6 +13,7 @@ import {
   arraysAsText,
   beginStatements,
   borrowConnection,
+  DATABASE_OPTION_NAMES,
   ownNames,
   PING_TIMEOUT_MS,
   sqlConnection,
@@ -52,7 +53,7 @@ export interface PostgresReserved extends PostgresQueryable {
 
 /** A database over the `postgres` driver. Each transaction has a connection of its own. */
 export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions = {}): SqlDatabase {
-  optionNames('postgresDatabase', options, { runtime: true, schema: true });
+  optionNames('postgresDatabase', options, DATABASE_OPTION_NAMES);
   if (typeof (sql as Partial<PostgresClient> | undefined)?.reserve !== 'function')
     throw new InvalidOptionError('sql', sql, 'the client that postgres(url) returns');
   checkTransform(sql);

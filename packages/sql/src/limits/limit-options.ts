@@ -1,5 +1,5 @@
 /** Concurrency and rate limits as users write them. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   functionOption,
   identifierOption,
@@ -107,7 +107,7 @@ export function bucketsOf<Subject>(limits: readonly Limit<Subject>[], subject: S
     if (key !== undefined && typeof value !== 'string' && !Number.isFinite(value))
       throw new InvalidOptionError(`${option}.key()`, value, 'a string or a number');
     const name = JSON.stringify([FORMAT, scope, perMs, key && String(value)]);
-    const id = createHash('sha256').update(name).digest('hex').slice(0, 32);
+    const id = hash('sha256', name).slice(0, 32);
     const least = Math.min(limit, buckets.get(id)?.limit ?? limit);
     buckets.set(id, { id, limit: least, perMs, isKeyed: key !== undefined });
   }

@@ -28,13 +28,10 @@ export function explainRepeat(set: string, error: unknown): unknown {
     MYSQL_DUPLICATES.has(mysqlErrorNumber(error)) ||
     SQLITE_DUPLICATE.test(String(error));
   if (!isRepeat) return error;
-  const explained = new MigrationError(
+  return new MigrationError(
     'MIGRATION_UNRECORDED',
     `a migration of ${set} finds its result in the database, but no record that it ran (${describeError(error)}). If that name ` +
       `belongs to your application, give Quorate its own tables with the option schema. Otherwise the table quorate_migration was emptied. ${ADVICE}`,
     { cause: error },
   );
-  // Programs may test for the number that the driver's error has.
-  const errno = mysqlErrorNumber(error);
-  return errno === undefined ? explained : Object.assign(explained, { errno });
 }

@@ -1,5 +1,5 @@
 /** A set of migrations, made ready for one dialect and one schema. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect } from '../contract.js';
 import { quoteIdentifier } from '../core/identifier.js';
@@ -93,5 +93,5 @@ function moved(dialect: Dialect, schema: string, migration: PreparedMigration): 
 
 /** The checksum that is noted for a migration that was moved into `schema`. */
 export function checksumIn(schema: string, checksum: string): string {
-  return createHash('sha256').update(`${schema}.${checksum}`).digest('hex');
+  return hash('sha256', `${schema}.${checksum}`);
 }

@@ -5,7 +5,6 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
-import mysqlNewest from 'mysql2/promise';
 import mysqlOldest from 'mysql2-oldest/promise';
 import pg from 'pg';
 import pgOldest from 'pg-oldest';
@@ -29,7 +28,7 @@ function check<Client>(
 ): void {
   const clients = [connect(), connect()];
   closing.push(() => Promise.all(clients.map(close)));
-  const [one, other] = clients.map(adapt);
+  const [one, other] = clients.map((client) => adapt(client));
   if (one === undefined || other === undefined) throw new Error('no clients');
   let opened = 0;
   conformance({ name, runner: { describe, it }, open: () => (opened++ % 2 === 0 ? one : other) });
@@ -60,12 +59,6 @@ check(
 check(
   'mysql2',
   () => createPool(mysqlOptions),
-  mysqlDatabase,
-  (pool) => pool.end(),
-);
-check(
-  'mysql2 3.27',
-  () => mysqlNewest.createPool(mysqlOptions),
   mysqlDatabase,
   (pool) => pool.end(),
 );

@@ -7,7 +7,7 @@ export class LimitLines {
   readonly #byPriority = new Map([1, 0, -1].map((priority) => [priority, new Map<string, number>()]));
 
   get isEmpty(): boolean {
-    return [...this.#byPriority.values()].every(({ size }) => size === 0);
+    return this.#byPriority.values().every(({ size }) => size === 0);
   }
 
   /** Undefined for a limit without a line. */

@@ -118,12 +118,12 @@ export class LimitedTopics<T extends object> {
 
   /** Whether such a topic had messages at the last poll. They may clog the queues. */
   get hasMessages(): boolean {
-    return [...this.#lanes.values()].some(({ hasMessages }) => hasMessages);
+    return this.#lanes.values().some(({ hasMessages }) => hasMessages);
   }
 
   /** Whether such a topic has messages, and no slot in this process. */
   get lacksSlots(): boolean {
-    return [...this.#lanes.values()].some(({ lacksSlot }) => lacksSlot);
+    return this.#lanes.values().some(({ lacksSlot }) => lacksSlot);
   }
 
   /** The topics whose limits have no slot, and the milliseconds until one of them or a parked key may get one. */

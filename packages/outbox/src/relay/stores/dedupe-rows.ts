@@ -28,7 +28,7 @@ export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {
   };
 }
 
-/** One statement, so that all rows are of one moment. It passes over no replaced rows but those of earlier releases. */
+/** One statement, so that all rows are of one moment. It passes over no replaced rows but those without a token. */
 async function readLines(
   db: SqlDatabase<Dialect>,
   hashes: unknown,

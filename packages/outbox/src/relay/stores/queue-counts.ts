@@ -22,7 +22,7 @@ const LINE = `(left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C"`;
 export function sqlQueueStore(db: SqlDatabase<Dialect>): QueueStore {
   const now = nowIn(db);
   return {
-    reports: sqlWorkerReports(db, 'outbox_worker'),
+    reports: sqlWorkerReports(db, 'outbox_worker', 'outboxSchema'),
     async hasWork() {
       const [row] = await select<Record<'queued' | 'due', unknown>>(
         db,
@@ -37,8 +37,6 @@ export function sqlQueueStore(db: SqlDatabase<Dialect>): QueueStore {
       const text = `select owner, topics from outbox_relay left join outbox_relay_topics using (owner) where lease_until > ${now}`;
       return (await select<Parameters<typeof liveRelay>[0]>(db, text)).map(liveRelay);
     },
-    topics: (shelf) => topicsOn(db, shelf),
-    count: (shelf, topic, dueOnly) => countTopics(db, shelf, [topic], dueOnly),
     async countAll(shelf, dueOnly) {
       const topics = await topicsOn(db, shelf);
       if (db.dialect !== 'postgres' || shelf !== 'queued' || topics.length === 0)
@@ -89,7 +87,7 @@ async function countTopics(
   return groups;
 }
 
-/** See `QueueStore.topics`. It steps through an index from each topic to the next. */
+/** Up to `MAX_QUEUES` topics that have messages on a shelf. It steps through an index from each topic to the next. */
 export async function topicsOn(db: SqlConnection<Dialect>, shelf: Shelf): Promise<string[]> {
   const text =
     db.dialect === 'mysql'

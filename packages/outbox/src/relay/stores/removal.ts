@@ -64,7 +64,7 @@ export async function allowRemoval(
       throw new OutboxError(
         'REMOVAL_UNCONFIRMED',
         `${silent.join(', ')} may start messages of ${describeValue(topic)} unnoticed, so no due message was removed; ` +
-          'upgrade or stop relays of 1.0.0, and on SQLite first call allowRemoval outside of a transaction',
+          'try again when they answer or their leases have ended, and on SQLite first call allowRemoval outside of a transaction',
       );
     await sleep(runtime, POLL_MS);
   }

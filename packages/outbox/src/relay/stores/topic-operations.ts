@@ -43,7 +43,7 @@ export interface TopicAdmin {
   clear(topic: string | QueueAddress, options?: RemovalOptions): Promise<number>;
   /**
    * Makes all relays record each start of the topic's messages from now on, which costs a write. The first call waits for
-   * their next heartbeats. Rejects with the code `REMOVAL_UNCONFIRMED` if a relay is silent for 30 seconds, as one of 1.0.0 is.
+   * their next heartbeats. Rejects with the code `REMOVAL_UNCONFIRMED` if a relay is silent for 30 seconds.
    */
   allowRemoval(topic: string | QueueAddress): Promise<void>;
 }

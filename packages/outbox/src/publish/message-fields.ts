@@ -1,0 +1,78 @@
+/** Finds the fields of a message that would have no effect. */
+import { type ErrorReporter, InvalidOptionError, optionNames, type Runtime } from '@quorate/runtime';
+import { isPlainObject } from '@quorate/runtime/internal';
+import { OutboxError } from '../errors.js';
+import type { OutgoingMessage, TopicMessage } from '../messages/message.js';
+import type { DeadMessage, FoundMessage, PublishedMessage } from '../store-contracts/admin-types.js';
+
+type HandedOut = keyof (TopicMessage<string, unknown> & DeadMessage & FoundMessage & PublishedMessage);
+
+/** The further fields of a message that was delivered, found or kept, which may be published again as it is. */
+const HANDED_OUT: Record<Exclude<HandedOut, keyof OutgoingMessage>, PropertyDescriptor> = {
+  payloadJson: {},
+  createdAt: {},
+  attempts: {},
+  partition: {},
+  seq: {},
+  state: {},
+  reason: {},
+  diedAt: {},
+  publishedAt: {},
+};
+
+/** The fields of {@link HANDED_OUT} are not enumerable, so that an error neither lists nor suggests them. */
+const FIELDS = /* @__PURE__ */ Object.defineProperties(
+  {
+    topic: true,
+    key: true,
+    payload: true,
+    headers: true,
+    priority: true,
+    deliverAt: true,
+    delayMs: true,
+    dedupeKey: true,
+    maxDelayMs: true,
+    onceForMs: true,
+    id: true,
+  } as const,
+  HANDED_OUT,
+);
+
+/** Refuses a message with an unknown field. `at` names the message. */
+export function checkFields(at: string, message: OutgoingMessage): void {
+  optionNames(at, message, FIELDS);
+}
+
+/** Refuses options in a third argument of `publish`. Other values pass, because `map` adds arguments to every call. */
+export function checkThirdArgument(extra: unknown): void {
+  if (isPlainObject(extra) && Object.values(extra as object).some((value) => value !== undefined))
+    throw new InvalidOptionError(
+      'the third argument of publish',
+      extra,
+      'left out, because a message has its options beside the payload, as in publish(tx, { topic, payload, delayMs })',
+    );
+}
+
+/** Seconds since the epoch and durations lie below this number, and milliseconds since 1973 above it. */
+const FIRST_TIME = 1e11;
+
+/** Returns a check that reports the first message whose delay is not what its fields say. */
+export function delayCheck(runtime: Runtime, report: ErrorReporter): (message: OutgoingMessage) => void {
+  const reported = new Set<string>();
+  const reportOnce = (field: string, advice: string): void => {
+    if (!reported.has(field))
+      report(new OutboxError('OPTION_IGNORED', `${field} has no effect: ${advice}`), 'checking a message');
+    reported.add(field);
+  };
+  return ({ deliverAt, delayMs }) => {
+    if (deliverAt === undefined) return;
+    if (delayMs !== undefined) reportOnce('delayMs', 'the message has deliverAt too; give only one of them');
+    const ms = Number(deliverAt);
+    // The clock of a simulation may begin at 0.
+    if (ms > 0 && ms < FIRST_TIME && runtime.now() >= FIRST_TIME)
+      reportOnce(
+        'deliverAt',
+        `${ms} is ${new Date(ms).toISOString()}, so the message is due at once; deliverAt must be milliseconds since the Unix epoch, and a duration is delayMs`,
+      );
+  };
+}
