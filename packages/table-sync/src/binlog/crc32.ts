@@ -1,10 +1,8 @@
 /** The CRC-32 of zlib, which ends an event. `durable-log` has CRC-32C, whose polynomial is another. */
-import zlib from 'node:zlib';
+import { crc32 as zlibCrc32 } from 'node:zlib';
 
-/** Node has it since 20.15. */
-const native = (zlib as Partial<typeof zlib>).crc32;
 /** Below this length, the call of zlib costs more than the loop: over twice as much for 32 bytes. */
-const NATIVE_FROM_BYTES = 128;
+const ZLIB_FROM_BYTES = 128;
 
 const TABLE = /* @__PURE__ */ Int32Array.from({ length: 256 }, (_, byte) => {
   let value = byte;
@@ -14,7 +12,7 @@ const TABLE = /* @__PURE__ */ Int32Array.from({ length: 256 }, (_, byte) => {
 
 /** The checksum of the bytes from `start` to before `end`. */
 export function crc32(bytes: Buffer, start: number, end: number): number {
-  if (native !== undefined && end - start >= NATIVE_FROM_BYTES) return native(bytes.subarray(start, end));
+  if (end - start >= ZLIB_FROM_BYTES) return zlibCrc32(bytes.subarray(start, end));
   let value = -1;
   for (let at = start; at < end; at++)
     value = (TABLE[(value ^ (bytes[at] ?? 0)) & 0xff] ?? 0) ^ (value >>> 8);

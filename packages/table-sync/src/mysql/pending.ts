@@ -154,8 +154,7 @@ export class Pending {
   }
 
   #add<Owner>(owners: Map<Owner, Sequenced>, owner: Owner, text: string, sequence: number): void {
-    let texts = owners.get(owner);
-    if (texts === undefined) owners.set(owner, (texts = new Sequenced()));
+    const texts = owners.getOrInsertComputed(owner, () => new Sequenced());
     const noted = texts.get(text);
     texts.set(text, Math.max(sequence, noted ?? sequence));
     if (noted !== undefined) return;

@@ -1,5 +1,5 @@
 /** Asks the source who it is, whether its log can be trusted, and how far its commits are. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { mysqlErrorNumber } from '@quorate/sql';
 import { xidOf } from '../binlog/entries.js';
 import { OutboxError } from '../errors.js';
@@ -142,10 +142,7 @@ function identityOf(variables: Variables, database: string, executed: string, is
     : executed.match(/[\da-f-]{36}(?=:)/g);
   const lineage = [...new Set(origins)].slice(0, MAX_LINEAGE);
   if (!isMariadb) return { database, server: server_uuid, lineage };
-  const machine = createHash('sha256')
-    .update(JSON.stringify([hostname, port, datadir]))
-    .digest('hex')
-    .slice(0, 16);
+  const machine = hash('sha256', JSON.stringify([hostname, port, datadir])).slice(0, 16);
   return { database, server: server_id, machine, lineage };
 }
 

@@ -5,7 +5,7 @@
  * migration. Our rights do not show such waits. So a guard tries to open the locked tables on another connection. If it has to
  * wait too, the session ends, which releases the locks.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { type LinkedSignal, linkSignals, type Runtime, sleep } from '@quorate/runtime';
 import { mysqlErrorNumber } from '@quorate/sql';
 import { type ConnectionLimits, SourceConnection } from './connection.js';
@@ -59,7 +59,7 @@ export class Session implements ConnectionLimits, Disposable {
 
   /** Resolves once no other process follows this database under the same name. The lock ends with the connection. */
   async lead(connection: SourceConnection, name: string, onWait: () => void): Promise<void> {
-    const lock = `quorate-sync ${createHash('sha256').update(name).digest('hex').slice(0, 40)}`;
+    const lock = `quorate-sync ${hash('sha256', name).slice(0, 40)}`;
     for (let seconds = 0; ; seconds = Math.max(1, Math.floor(this.timeoutMs / 3_000))) {
       const [[isGranted] = []] = await connection.query(`select get_lock('${lock}', ${seconds})`);
       if (isGranted === '1') return;

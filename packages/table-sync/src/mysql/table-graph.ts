@@ -83,7 +83,7 @@ export function graphOf({ followed: wanted, watched, idOf }: Catalog, hasTypes =
     ...inLoadOrder(followed, find),
     described: followed.map(hasTypes ? describeTypes : describe),
     find,
-    concerns: (names, schemas) => [...watched.keys()].some((id) => isIn(id, names, schemas)),
+    concerns: (names, schemas) => watched.keys().some((id) => isIn(id, names, schemas)),
     among: (names, schemas) =>
       [...tables].flatMap(([id, table]) => (isIn(id, names, schemas) ? [table] : [])),
   };

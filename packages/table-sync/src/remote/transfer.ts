@@ -18,21 +18,21 @@ import { isAnyWrapped, markOwn } from '../checksums/wrappers.js';
 /** Sends a request and resolves with its answer: a POST, or `request` of `@quorate/transport`. */
 export type Exchange = (request: Uint8Array) => Promise<Uint8Array>;
 
-/** Without a batch it asks for the position. An earlier release ignores `about`, `load` and `part`, and answers with the position. */
+/** One of `batch`, `load`, `history`, `about` and `compare` says what is asked. */
 interface Request<Row> {
   readonly name: string;
   readonly batch?: ChangeBatch<Row>;
   readonly after?: string | undefined;
-  /** Asks for the history instead. An earlier release answers with the position. */
+  /** Asks for the history. */
   readonly history?: true;
-  /** Asks for an {@link About} instead. */
+  /** Asks for an {@link About}. */
   readonly about?: true;
   /** Belongs to a load that stays open between requests. Without a `part` it gives the load up. */
   readonly load?: LoadPart;
   readonly part?: ChangeBatch<Row>;
-  /** The sender understands a {@link Refusal} as the answer. */
+  /** Sent with each batch. Without it, a server of 1.6.0 throws instead of answering with a {@link Refusal}. */
   readonly refusals?: true;
-  /** A step of a comparison. An earlier release answers with the position. */
+  /** A step of a comparison. */
   readonly compare?: CompareRequest & { readonly timeoutMs: number };
   /** The server's text of parsed values: the index of the change, the column, the text. */
   readonly texts?: readonly (readonly [number, string, string])[];
@@ -66,10 +66,8 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
   functionOption('exchange', exchange);
   const ask = async (request: Request<Row>): Promise<Uint8Array> => exchange(await encodeFrame(request));
 
-  async function about(name: string): Promise<About> {
-    const answer = await decodeFrame(await ask({ name, about: true }), isAbout);
-    return typeof answer === 'object' ? answer : { position: answer, server: undefined };
-  }
+  const about = async (name: string): Promise<About> =>
+    decodeFrame(await ask({ name, about: true }), isAbout);
 
   async function isOneProcess(name: string): Promise<boolean> {
     const { server } = await about(name);
@@ -81,7 +79,7 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
   async function send(request: Request<Row>): Promise<Conflicts<Row>> {
     const texts = textsOf(request.batch ?? request.part);
     const answer = await decodeFrame(await ask({ ...request, texts, refusals: true }), isAnswer<Row>);
-    if (typeof answer !== 'object')
+    if (answer === undefined)
       throw new OutboxError(
         'SYNC_INTERRUPTED',
         'the serving process has given the load up, or was replaced; synchronize again to begin it anew',
@@ -115,8 +113,7 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
 
   const target: SyncTarget<Row> & Comparable = {
     async [COMPARE](name, request, { timeoutMs }) {
-      const answer = await decodeFrame(await ask({ name, compare: { ...request, timeoutMs } }), isAnything);
-      return typeof answer === 'object' ? fieldsOf(answer) : {};
+      return fieldsOf(await decodeFrame(await ask({ name, compare: { ...request, timeoutMs } }), isAnything));
     },
     async position(name) {
       const { position, server } = await about(name);
@@ -154,7 +151,6 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
     batch,
     after,
     history,
-    about,
     load,
     part,
     compare,
@@ -180,7 +176,7 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
     }
     const position = await target.position(name);
     const merges = target.reloads === true && target.receiveWhole !== undefined;
-    return about === true ? { position, server: merges ? id : undefined } : position;
+    return { position, server: merges ? id : undefined };
   }
 
   return async (bytes) => {
@@ -191,9 +187,8 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
     try {
       return await encodeFrame(await answer(request));
     } catch (error) {
-      if (error instanceof WriteRefusedError && request.refusals === true)
-        return encodeFrame({ refusal: error.refusal });
-      // Only a batch that is `repairable` or belongs to a reload meets this error, and no earlier release sends one.
+      if (error instanceof WriteRefusedError) return encodeFrame({ refusal: error.refusal });
+      // Only a batch that is `repairable` or belongs to a reload meets this error.
       if (!(error instanceof CopyDiffersError)) throw error;
       return encodeFrame({ differing: error.tables, reason: error.reason });
     }
@@ -221,12 +216,9 @@ function isOptionalText(value: unknown): value is string | undefined {
   return value === undefined || typeof value === 'string';
 }
 
-function isAbout(value: unknown): value is About | string | undefined {
-  const { position, server } = fieldsOf(value);
-  return (
-    isOptionalText(value) ||
-    (typeof value === 'object' && 'position' in fieldsOf(value) && [position, server].every(isOptionalText))
-  );
+function isAbout(value: unknown): value is About {
+  const fields = fieldsOf(value);
+  return 'position' in fields && [fields['position'], fields['server']].every(isOptionalText);
 }
 
 function isAnswer<Row>(
@@ -235,11 +227,10 @@ function isAnswer<Row>(
   | Conflict<Row>[]
   | { readonly differing: string[]; readonly reason: string }
   | { readonly refusal: Refusal }
-  | string
   | undefined {
   const { differing, reason, refusal } = fieldsOf(value);
   const isDiffering = areTexts(differing) && typeof reason === 'string';
-  return isOptionalText(value) || isDiffering || isRefusal(refusal) || areConflicts(value);
+  return value === undefined || isDiffering || isRefusal(refusal) || areConflicts(value);
 }
 
 const areTexts = (value: unknown): boolean =>

@@ -48,7 +48,7 @@ export type SyncHealth = Health &
 export interface Sync extends HealthSource, AsyncDisposable {
   /** Its condition at the moment. Asks no server, and never throws. */
   health(): SyncHealth;
-  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and then abandons it. Never rejects. Idempotent. */
+  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and then abandons it. Rejects only for invalid options. Idempotent. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
@@ -113,9 +113,9 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     },
   });
   let closed: Promise<void> | undefined;
-  const close: Sync['close'] = (options = {}) => {
+  const close: Sync['close'] = async (options = {}) => {
     optionNames('Sync.close', options, { drainMs: true });
-    return (closed ??= loop.stop(drainOption(options.drainMs)));
+    await (closed ??= loop.stop(drainOption(options.drainMs)));
   };
   return {
     health() {

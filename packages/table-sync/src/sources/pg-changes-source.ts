@@ -1,9 +1,15 @@
 /** The collect step over PostgreSQL's logical replication: a full load, then every change, without a gap. */
-import { errorReporter, identifierOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
+import {
+  errorReporter,
+  identifierOption,
+  InvalidOptionError,
+  optionNames,
+  systemRuntime,
+} from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import type { PgChangeBatch, PgChangesOptions, PgPublishedTable } from '@quorate/sql/pg-changes';
 import { unreadText, withText } from '@quorate/sql/internal';
-import { controlledChanges } from '@quorate/sql/internal/pg-changes';
+import { controlledChanges, STREAM_OPTIONS } from '@quorate/sql/internal/pg-changes';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, SyncSource } from '../contract.js';
 import { idOf, LogTable, pickTable } from '../tables/log-table.js';
@@ -51,6 +57,7 @@ export interface PgTablesSourceOptions extends StreamOptions {
  * large values that did not change; set `replica identity full` if the validation needs them.
  */
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
+  optionNames('pgChangesSource', options, { ...STREAM_OPTIONS, table: true, key: true, version: true });
   const { table, key, version, ...stream } = options;
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
   const source = logSource(stream, 'one', (published) => [
@@ -65,6 +72,7 @@ export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<Sql
  * change names its `table`. The target is `sqlTables`, or `sqlTable` for a single one, and must be empty at first.
  */
 export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRow> {
+  optionNames('pgTablesSource', options, { ...STREAM_OPTIONS, tables: true, compare: true });
   const { tables, compare, ...stream } = options;
   if (tables !== undefined && (!Array.isArray(tables) || tables.length === 0))
     throw new InvalidOptionError('tables', tables, 'an array of at least one name');

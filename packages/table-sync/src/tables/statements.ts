@@ -19,7 +19,6 @@ const POSTGRES_SETTINGS = {
   bytea_output: 'hex',
 };
 const SPECIAL = /["\\\ud800-\udfff]/;
-const HALF_CHARACTER = /\p{Surrogate}/u;
 const MYSQL_SETTINGS = [`time_zone = '+00:00'`, `sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO'`];
 const MYSQL_MAX_ROWS = 512;
 const MYSQL_MAX_PARAMETERS = 60_000;
@@ -133,7 +132,7 @@ function arrayOf(table: Table, column: Column, rows: readonly (readonly unknown[
 
 /** Refuses half of a surrogate pair, which UTF-8 would replace in silence. */
 export function checkWholeCharacters(table: Table, column: Column, text: string): void {
-  if (HALF_CHARACTER.test(text))
+  if (!text.isWellFormed())
     throw new OutboxError(
       'VALUE_DOES_NOT_FIT',
       `column ${column.name} of ${table.path} cannot hold ${describeValue(text)}; remove its half of a surrogate pair`,

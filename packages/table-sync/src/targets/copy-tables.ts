@@ -1,5 +1,5 @@
 /** The tables of a copy as the catalog has them, each with its table of the source. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
@@ -49,14 +49,7 @@ export class CopyTables implements Copy {
 
   /** The changes of each table that has some. */
   byTable(changes: readonly Change<SqlRow>[]): Map<Table, Change<SqlRow>[]> {
-    const byTable = new Map<Table, Change<SqlRow>[]>();
-    for (const change of changes) {
-      const table = this.tableOf(change);
-      const own = byTable.get(table);
-      if (own === undefined) byTable.set(table, [change]);
-      else own.push(change);
-    }
-    return byTable;
+    return Map.groupBy(changes, (change) => this.tableOf(change));
   }
 
   /** Each table with its table of the source. */
@@ -109,10 +102,7 @@ export class CopyTables implements Copy {
       .filter(([, { layout }]) => layout.triggers.length === 0 && !layout.isFiltered)
       .map(([id, { layout, columns }]) => [
         id,
-        createHash('sha256')
-          .update(JSON.stringify([layout.stamp, columns]))
-          .digest('hex')
-          .slice(0, 12),
+        hash('sha256', JSON.stringify([layout.stamp, columns])).slice(0, 12),
       ]);
   }
 

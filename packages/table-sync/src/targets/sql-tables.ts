@@ -87,7 +87,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     for (const source of sources) {
       const table = await describe(tx, source);
       if (table === undefined) continue;
-      if ([...byId.values()].some(({ path }) => path === table.path))
+      if (byId.values().some(({ path }) => path === table.path))
         throw new InvalidOptionError(
           'copyOf',
           table.path,

@@ -1,5 +1,5 @@
 /** The receive step in SQL: rows and position in one transaction. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { describeValue } from '@quorate/runtime/internal';
 import {
   isUniqueViolation,
@@ -60,7 +60,7 @@ export interface Writer {
   failed?(error: unknown): Error | undefined;
 }
 
-const hashOf = (name: string): string => createHash('sha256').update(name).digest('hex');
+const hashOf = (name: string): string => hash('sha256', name);
 /** The history, the note, the comparisons and the records of a run have rows of their own, which earlier releases never read. No name has a control character. */
 const historyName = (name: string): string => `\u0001${hashOf(name)}`;
 const noteName = (name: string): string => `\u0002${hashOf(name)}`;
@@ -95,10 +95,10 @@ export function sqlTarget(
     on: Pick<SqlDatabase, 'dialect' | 'query'>,
     name: string,
     lock: '' | 'for update',
-    call?: Partial<TargetCall>,
+    { signal, timeoutMs }: Partial<TargetCall> = {},
   ): Promise<string | undefined> {
     const { rows } = await withSchema('syncSchema', () =>
-      ours(on, db).query<{ position: string }>(`${READ} ${lock}`, [name], call),
+      ours(on, db).query<{ position: string }>(`${READ} ${lock}`, [name], { signal, timeoutMs }),
     );
     return rows[0]?.position;
   }

@@ -1,5 +1,5 @@
 /** A new load of some tables or a round of states, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
 import { bulkInsert } from '../tables/bulk-insert.js';
@@ -44,8 +44,7 @@ export async function createScratch(
   index: 'primaryKey' | 'index',
 ): Promise<Table> {
   // MySQL keeps a prepared statement, with the types of its parameters, for a new temporary table of the same name.
-  const types =
-    tx.dialect === 'mysql' ? ` ${createHash('sha256').update(typesOf(table)).digest('hex').slice(0, 8)}` : '';
+  const types = tx.dialect === 'mysql' ? ` ${hash('sha256', typesOf(table)).slice(0, 8)}` : '';
   const scratch = table.scratch(
     `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label}${types})`,
   );

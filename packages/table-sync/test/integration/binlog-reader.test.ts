@@ -185,7 +185,9 @@ it('spells the values of every readable type as the server does', async () => {
   const names = CASES.map((_, n) => `c${n}`);
   await query(`create table every (id int primary key, ${CASES.map(([type], n) => `c${n} ${type}`).join()})`);
   const row = fc.tuple(...CASES.map(([, , values]) => fc.option(values, { nil: 'null', freq: 10 })));
-  const rows = fc.sample(row, { seed: SEED, numRuns: ROWS }).map((values, id) => `(${id}, ${values.join()})`);
+  const rows = (await fc.sample(row, { seed: SEED, numRuns: ROWS })).map(
+    (values, id) => `(${id}, ${values.join()})`,
+  );
   const layout = await layoutOf('every', names);
   expect(layout.columns.filter(({ type }) => !isReadableType(type))).toEqual([]);
 

@@ -142,11 +142,13 @@ async function filled(): Promise<Place> {
   const place = await postgresOn(server);
   await place.sql(`create type mood as enum ('glad', 'sad'); create domain stamp as timestamptz; create type pair as (a int, b text);
     ${create('original', ALL)}; create publication p for table original`);
-  const columns = CASES.map(([, , edges, random], index) => [
-    null,
-    ...edges,
-    ...(random ? fc.sample(random, { seed: SEED + index, numRuns: ROWS }) : []),
-  ]);
+  const columns = await Promise.all(
+    CASES.map(async ([, , edges, random], index) => [
+      null,
+      ...edges,
+      ...(random ? await fc.sample(random, { seed: SEED + index, numRuns: ROWS }) : []),
+    ]),
+  );
   const rows = Array.from({ length: ROWS }, (_, row) => columns.map((values) => values[row] ?? null));
   const list = CASES.map(([type], index) => `(r ->> ${index})::${type}`);
   await place.db.query(
