@@ -34,7 +34,7 @@ function group(stored = '') {
   return { runtime, member };
 }
 
-it('stands by while a member of an earlier release has the lease', async () => {
+it('stands by while the lease is a text that it cannot read', async () => {
   expect(await group('some-token').member('a', ['t']).renew()).toBe(false);
 });
 

@@ -40,22 +40,22 @@ it('has the text only where it is needed, and not for a payload that was changed
 
 const DEEP = '['.repeat(100_000) + ']'.repeat(100_000);
 const DEEP_ENVELOPE = `{"id":"1","key":"k","payload":${DEEP}}`;
-// Up to Node 24, JSON.stringify runs out of stack.
-const writesAnyDepth = Number.parseInt(process.versions.node) >= 25;
 
-it('reads a deep envelope whole if Node can write its payload, and otherwise as the message of a stranger', () => {
-  expect(fromEnvelope(Buffer.from(DEEP_ENVELOPE), 'orders').record).toMatchObject(
-    writesAnyDepth
-      ? { id: '1', key: 'k', payload: DEEP }
-      : { id: '', payload: JSON.stringify(DEEP_ENVELOPE) },
-  );
+it('reads a deep envelope whole', () => {
+  expect(fromEnvelope(Buffer.from(DEEP_ENVELOPE), 'orders').record).toMatchObject({
+    id: '1',
+    key: 'k',
+    payload: DEEP,
+  });
 });
 
-it('gives the tables of a service no deep payload, and keeps its id and key if the envelope was read', () => {
+it('gives the tables of a service no deep payload, and keeps its id and key', () => {
   const received = fromEnvelope(Buffer.from(DEEP_ENVELOPE), 'orders');
   expect(readRecord(received, ['orders'], systemRuntime)).toMatchObject({
     headers: { [UNUSABLE_HEADER]: expect.any(String) },
-    ...(writesAnyDepth && { id: '1', key: 'k', payload: JSON.stringify(DEEP) }),
+    id: '1',
+    key: 'k',
+    payload: JSON.stringify(DEEP),
   });
 });
 

@@ -45,6 +45,7 @@ import {
 } from '../subscription/subscribe-options.js';
 import { PublishHealth } from './publish-health.js';
 import { GroupSubscription, type Subscription } from '../subscription/subscription.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 /** Options that every broker has. */
 export interface BrokerOptions extends ErrorReportOptions {
@@ -139,6 +140,7 @@ export function createBroker<T extends object = Topics>(
   given: BrokerDriver,
   options: BrokerOptions = {},
 ): Broker<T> {
+  optionNames('createBroker', options, BROKER_OPTIONS);
   const driver = namespaced(given, options.namespace);
   const { runtime = systemRuntime } = options;
   const report = errorReporter(runtime, options);
@@ -273,10 +275,9 @@ export function createBroker<T extends object = Topics>(
       checkConnected();
       return known.with((await driver.groups?.()) ?? []);
     },
-    close: (options = {}) => {
-      optionNames('Broker.close', options, { drainMs: true });
-      const { drainMs } = options;
-      return (closed ??= close(drainOption(drainMs)));
+    async close(options = {}) {
+      const { drainMs } = optionNames('Broker.close', options, { drainMs: true });
+      await (closed ??= close(drainOption(drainMs)));
     },
     [Symbol.asyncDispose]: () => broker.close(),
   };
@@ -359,13 +360,7 @@ export async function publishByKey(
   send: (record: BrokerRecord) => Promise<void>,
 ): Promise<readonly PublishOutcome[]> {
   const outcomes = records.map((): PublishOutcome => 'skipped');
-  const keys = new Map<string, [index: number, record: BrokerRecord][]>();
-  for (const entry of records.entries()) {
-    const key = orderOf(entry[1]);
-    const own = keys.get(key);
-    if (own === undefined) keys.set(key, [entry]);
-    else own.push(entry);
-  }
+  const keys = Map.groupBy(records.entries(), ([, record]) => orderOf(record));
   const publishKey = async (entries: readonly [index: number, record: BrokerRecord][]): Promise<void> => {
     for (const [index, record] of entries) {
       try {

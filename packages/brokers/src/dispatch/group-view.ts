@@ -1,6 +1,6 @@
 // The partitioned members of a group that have the same topics. Each has a mailbox on the broker, and tells all others
 // twice a second that it is there.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   abortable,
   deferred,
@@ -114,10 +114,10 @@ export class GroupView {
     }
     // A server that is short of memory reads nothing, and must not get more and more connections.
     await abortable(this.#oldClosed, signal);
-    const name = createHash('sha256')
-      .update(JSON.stringify(['team-1', request.group, request.topics.toSorted()]))
-      .digest('hex')
-      .slice(0, 24);
+    const name = hash('sha256', JSON.stringify(['team-1', request.group, request.topics.toSorted()])).slice(
+      0,
+      24,
+    );
     const mailbox = await mailboxes.open(name, this.id, (text) => {
       this.#echoAtMs = this.#receive(text) === this.id ? runtime.monotonic() : this.#echoAtMs;
     });

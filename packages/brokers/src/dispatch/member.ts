@@ -4,7 +4,7 @@
 //     broker ──deliver──▶ dispatcher ──messages──▶ workers
 //            ◀───ack─────            ◀───done─────
 //
-// - Messages stay where they are stored, so a group changes over and back, also beside members of earlier releases.
+// - Messages stay where they are stored, so a group can change over and back.
 // - A key moves only when its worker has finished all that it has of it, has left, or has been silent for its lease.
 // - A new dispatcher begins once each worker has stopped working for the one before, or has been silent for its lease.
 import { abortable, type Health, onAbort, randomId, type Runtime } from '@quorate/runtime';

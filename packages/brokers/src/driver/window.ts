@@ -150,8 +150,7 @@ class WideningConsumer implements DriverConsumer {
       else handed.delete(key);
       if (handed.size === 0 && stay.recall.signal.aborted) stay.idle.resolve();
     };
-    // A spread that further members follow is many times slower on Node 20.
-    this.request.deliver(Object.assign({}, delivery, { recalled: stay.recall.signal, released }));
+    this.request.deliver({ ...delivery, recalled: stay.recall.signal, released });
   }
 
   #wantedWindow(): number {

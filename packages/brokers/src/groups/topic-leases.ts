@@ -1,5 +1,5 @@
-// One record for each ordered group says which member receives which topics. It stands where earlier releases keep the
-// token of their one receiving member: they take it for somebody's token, and a token counts here as holding all topics.
+// One record for each ordered group says which member receives which topics. Any other text in its place, such as that for a lease
+// in another stream of NATS, counts as holding all topics.
 import type { Runtime } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
 import type { ConsumeRequest, LeaseRecord } from '../contract.js';

@@ -396,7 +396,7 @@ class Session {
     onAbort(signal, () => {
       health.failed(signal.reason);
       // An idle member may only be in a long rebalance, which its leaving would make longer.
-      if ([...this.#partitions.values()].some(({ held }) => held.size > 0)) this.#end(signal.reason);
+      if (this.#partitions.values().some(({ held }) => held.size > 0)) this.#end(signal.reason);
     });
   }
 }

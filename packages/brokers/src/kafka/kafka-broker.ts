@@ -27,6 +27,7 @@ import { BATCH_BYTES, KafkaPublisher, topicRefusal } from './publisher.js';
 import { inNamespace } from '../driver/namespace.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 export type {
   FetchedRecord,
@@ -83,13 +84,10 @@ export function kafkaBroker<T extends object = Topics>(
     sessionTimeoutMs: true,
     codecs: true,
     timestampIdsFrom: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
-  const { sessionTimeoutMs = 10_000, runtime = systemRuntime } = options;
+  const { sessionTimeoutMs = 10_000, codecs, timestampIdsFrom, ...common } = options;
+  const { runtime = systemRuntime } = common;
   integerOption('sessionTimeoutMs', sessionTimeoutMs, { min: 1_000, max: 300_000 });
   if (typeof (client as Partial<KafkaClient> | undefined)?.member !== 'function')
     throw new InvalidOptionError(
@@ -100,15 +98,10 @@ export function kafkaBroker<T extends object = Topics>(
 
   const format = {
     codecs: new Map(
-      [...codecsOption(options.codecs)].map(([topic, codec]) => [
-        inNamespace(options.namespace, topic),
-        codec,
-      ]),
+      [...codecsOption(codecs)].map(([topic, codec]) => [inNamespace(options.namespace, topic), codec]),
     ),
     timestampIdsFrom:
-      options.timestampIdsFrom === undefined
-        ? Infinity
-        : numberOption('timestampIdsFrom', options.timestampIdsFrom),
+      timestampIdsFrom === undefined ? Infinity : numberOption('timestampIdsFrom', timestampIdsFrom),
   };
   const limit = { timeoutMs: timeoutOption(options, 25_000), what: 'the request' };
   const publisher = new KafkaPublisher(client, format.codecs, runtime, limit);
@@ -154,7 +147,7 @@ export function kafkaBroker<T extends object = Topics>(
       await client.close();
     },
   };
-  return createBroker<T>(driver, options);
+  return createBroker<T>(driver, common);
 }
 
 /** Counts offsets, so also the gaps of compaction and transactions. */

@@ -30,7 +30,7 @@ export class Progress {
   /** The offset at which the group has to go on. */
   get offset(): bigint | undefined {
     const { next, unfinished } = this;
-    return next && [...unfinished.keys()].reduce((lowest, one) => (one < lowest ? one : lowest), next);
+    return next && unfinished.keys().reduce((lowest, one) => (one < lowest ? one : lowest), next);
   }
 
   /** Notes a record, and returns its part of a delivery unless the subscription has it already. */

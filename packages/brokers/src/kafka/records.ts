@@ -1,6 +1,6 @@
 // The form of a message in Kafka: its key, its payload as JSON, its headers, and three headers of ours.
 import { isUtf8 } from 'node:buffer';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { BrokerRecord, Delivery } from '../contract.js';
 import type { Received } from '../driver/envelope.js';
 import { type FetchedRecord, type KafkaRecord, partitionName } from './client.js';
@@ -70,8 +70,7 @@ function jsonOf(value: FetchedRecord['value']): string {
   return isUtf8(value) ? value.toString() : `not UTF-8, ${textOf(value)}`;
 }
 
-const hashOf = (bytes: string | Buffer): string =>
-  createHash('sha256').update(bytes).digest('base64url').slice(0, 11);
+const hashOf = (bytes: string | Buffer): string => hash('sha256', bytes, 'base64url').slice(0, 11);
 
 /** Begins with the hash of the id, so that an id which somebody has replaced counts as theirs. */
 function digestOf(id: string, { key, value }: Pick<FetchedRecord, 'key' | 'value'>): string {

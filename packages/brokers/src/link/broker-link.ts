@@ -113,7 +113,7 @@ export function createBrokerLink(
       );
       const { handlers, link } = linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local);
       const relay = relayOn(stores, { runtime, ...reporting, ...relayOptions, publish: handlers }, link);
-      const sentOnly = new Set([...publishes].filter((topic) => !local.has(topic)));
+      const sentOnly = publishes.difference(local);
       const names = new TopicNames(settings, queues, stores.topics(), sentOnly);
       async function prepare(signal?: AbortSignal): Promise<void> {
         await queues.claim(signal);

@@ -6,6 +6,7 @@ import {
   type DrainOptions,
   type DrainResult,
   type Health,
+  optionNames,
   type QueueStatus,
 } from '@quorate/runtime';
 import {
@@ -87,17 +88,19 @@ export function linkedRelay(
   }
 
   const close: TableRelay['close'] = async (options = {}) => {
+    optionNames('Relay.close', options, { drainMs: true });
     await Promise.all([running?.close(drainOption(options.drainMs)), relay.close(options)]);
   };
 
   return {
     topics: withTopicNames(relay.topics, (topic, use) => names.queuesOf(topic, use), names.pin),
-    async start(options) {
+    async start(options = {}) {
+      const { signal } = optionNames('Relay.start', options, { signal: true });
       // The relay itself refuses a second start.
       if (relay.status().state !== 'new') return relay.start(options);
       try {
-        await prepare(options?.signal);
-        await abortable(checkStart(), options?.signal);
+        await prepare(signal);
+        await abortable(checkStart(), signal);
         // The relay comes last, so that no handler runs before the caller goes on.
         if (isOpen()) await (running ??= newIntake())?.start();
         await relay.start(options);

@@ -1,7 +1,7 @@
-/** With default settings, PostgreSQL reads about 13,000 levels of JSON. Up to Node 24, `JSON.stringify` gives up far below that. */
+/** With default settings, PostgreSQL reads about 13,000 levels of JSON. */
 const MAX_DEPTH = 10_000;
 
-/** Throws for valid JSON that is nested too deeply to be stored. `JSON.stringify` is no test of that: Node 26 writes any depth. */
+/** Throws for valid JSON that is nested too deeply to be stored. `JSON.stringify` is no test of that, because it writes any depth. */
 export function checkDepth(json: string): void {
   if (json.length <= 2 * MAX_DEPTH) return;
   let depth = 0;

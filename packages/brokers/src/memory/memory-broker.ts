@@ -9,6 +9,7 @@ import type {
   WaitingRecord,
 } from '../contract.js';
 import { noSubscriber } from '../errors.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 /** A message that waits for a group, or is with one of its members. */
 interface Entry {
@@ -28,13 +29,7 @@ interface Group {
  * process is.
  */
 export function memoryBroker<T extends object = Topics>(options: BrokerOptions = {}): Broker<T> {
-  optionNames('memoryBroker', options, {
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
-  });
+  optionNames('memoryBroker', options, BROKER_OPTIONS);
   return createBroker<T>(new MemoryDriver(), options);
 }
 

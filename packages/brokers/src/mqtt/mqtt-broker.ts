@@ -41,6 +41,7 @@ import { Line, type MqttBrokerClient, type MqttMessage } from './line.js';
 import { Presence, RenewalEchoes } from './presence.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { widening } from '../driver/window.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
 export interface MqttConnectOptions {
@@ -121,11 +122,7 @@ export function mqttBroker<T extends object = Topics>(
     maxBytes: true,
     leaseMs: true,
     awaitSave: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
   const { runtime = systemRuntime } = common;
   const driver = new MqttDriver(connect, runtime, errorReporter(runtime, common), {

@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   type Broker,
   type BrokerDriver,
@@ -45,6 +45,7 @@ import {
 } from './streams.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 export type { JetStream, JetStreamAdmin, JetStreamMessage };
 
@@ -93,11 +94,7 @@ export function natsBroker<T extends object = Topics>(
     stream: true,
     leaseMs: true,
     replicas: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
   identifierOption('stream', stream);
   numberOption('leaseMs', leaseMs, { min: 1_000, max: 3_600_000 });
@@ -160,9 +157,9 @@ export function natsBroker<T extends object = Topics>(
     const counts = await Promise.all(topics.map((topic) => countsOf(topic, group)));
     return topics.filter((_, at) => counts[at] === undefined);
   };
-  const leaseRecord = (name: string, failed: (error: unknown) => void = () => undefined): LeaseRecord => {
+  const leaseRecord = (name: string): LeaseRecord => {
     const subjectIn = (inStream: string): string => subjectOf(inStream, name);
-    return natsLease({ client, admin: withLeases.get, stream: leases, subjectIn, runtime, failed });
+    return natsLease({ client, admin: withLeases.get, stream: leases, subjectIn });
   };
   const store = async (record: BrokerRecord): Promise<void> => {
     // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
@@ -196,7 +193,7 @@ export function natsBroker<T extends object = Topics>(
         withDeadline(runtime, { timeoutMs: timeout, what: 'listing the consumers' }, listConsumers).catch(
           throwBrokerError,
         );
-      if ([...subjects.values()].some((subject) => !isAwaited(subject))) await list();
+      if (subjects.values().some((subject) => !isAwaited(subject))) await list();
       // A list that is merely old is renewed beside the first messages, and decides their outcome.
       const listed = runtime.monotonic() - listedAt >= CONSUMERS_MS ? list() : undefined;
       listed?.catch(() => undefined);
@@ -213,7 +210,7 @@ export function natsBroker<T extends object = Topics>(
       const port = natsMember(request, {
         runtime,
         leaseMs,
-        record: leaseRecord(group, failed),
+        record: leaseRecord(group),
         consumer: (topic) => client.consumers.get(stream, consumerName(group, topic)),
         setAckWait: (topic, ms) => declareTopic(topic, group, ms),
         advice: () => connection.advice(),
@@ -334,6 +331,6 @@ function subjectOf(prefix: string, name: string): string {
 
 /** A name that is readable, and differs for each group and topic. */
 function consumerName(group: string, topic: string): string {
-  const hash = createHash('sha256').update(`${group}\u0000${topic}`).digest('base64url').slice(0, 16);
-  return `${`${group}-${topic}`.replaceAll(/[^\w-]/g, '_').slice(0, 100)}-${hash}`;
+  const digest = hash('sha256', `${group}\u0000${topic}`, 'base64url').slice(0, 16);
+  return `${`${group}-${topic}`.replaceAll(/[^\w-]/g, '_').slice(0, 100)}-${digest}`;
 }

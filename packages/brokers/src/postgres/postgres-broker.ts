@@ -39,6 +39,7 @@ import {
 import { sql } from './sql.gen.js';
 import { markName } from '../groups/member-marks.js';
 import { timeoutOption } from '../driver/timeout.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 /** The tables of the queue: `migrate(db, queueSchema)`. PostgreSQL. */
 export const queueSchema: MigrationSet = {
@@ -136,11 +137,7 @@ export function postgresBroker<T extends object = Topics>(
     listener: true,
     pollMs: true,
     leaseMs: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
   numberOption('leaseMs', leaseMs, { min: 100, max: 3_600_000 });
   numberOption('pollMs', pollMs, { min: 1, max: 3_600_000 });

@@ -55,6 +55,7 @@ import { Roster } from './roster.js';
 import { Witnesses } from './witnesses.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { widening } from '../driver/window.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 export type { AmqpBrokerChannel, AmqpBrokerConnection, AmqpConfirmChannel, AmqpMessage };
 
@@ -125,11 +126,7 @@ export function rabbitmqBroker<T extends object = Topics>(
     queueArguments: true,
     withoutSubscriber: true,
     leaseMs: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
   const runtime = common.runtime ?? systemRuntime;
   const driver = new RabbitmqDriver(connect, runtime, errorReporter(runtime, common), {

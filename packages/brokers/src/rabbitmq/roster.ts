@@ -2,7 +2,7 @@
 // takes no message, with a binding for each fact about itself. A fact holds if a message with its key is not returned.
 //
 // No event depends on the roster. For a user without the permissions, it is empty.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { BrokerError } from '@quorate/brokers';
 import { deferred, errorCode, linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
 import { settleWithin, startLoop } from '@quorate/runtime/internal';
@@ -123,7 +123,7 @@ export class Roster {
 }
 
 function keyOf(fact: Fact): string {
-  return createHash('sha256').update(JSON.stringify(fact)).digest('base64url');
+  return hash('sha256', JSON.stringify(fact), 'base64url');
 }
 
 function isRefusal(error: unknown): boolean {

@@ -32,7 +32,7 @@ export class Witnesses {
 
   /** Places the witnesses unless that is done. Rejects only if it cannot connect. */
   async place(): Promise<void> {
-    const fits = [...this.#ofExchanges.keys()].every((name) => Buffer.byteLength(name) <= MAX_NAME_BYTES);
+    const fits = this.#ofExchanges.keys().every((name) => Buffer.byteLength(name) <= MAX_NAME_BYTES);
     if (this.#state === 'placed' || !fits) return;
     // On lines of their own, because RabbitMQ ends the channel when something is missing or refused.
     let line = await this.open();

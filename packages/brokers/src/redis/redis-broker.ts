@@ -36,6 +36,7 @@ import {
 } from './streams.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 /** The methods of an `ioredis` client (5 or 6) that the broker calls. */
 export interface StreamsRedis {
@@ -87,11 +88,7 @@ export function redisBroker<T extends object = Topics>(
   optionNames('options', options, {
     prefix: true,
     leaseMs: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
   numberOption('leaseMs', leaseMs, { min: 100, max: 3_600_000 });
   const { runtime = systemRuntime } = common;

@@ -1,5 +1,5 @@
 // The form of a message on SQS. Attributes are limited in number and in their characters, so all of it is in the body.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { BrokerRecord } from '@quorate/brokers';
 import { randomId, type Runtime } from '@quorate/runtime';
 import { foreignRecord, fromEnvelope, type Received, toEnvelope } from '../driver/envelope.js';
@@ -28,7 +28,7 @@ export function toOutgoing(record: BrokerRecord, runtime: Runtime): Outgoing {
   const unique = randomId(runtime);
   // SQS shows at most ten messages of a message group at a time, and all dead letters must be listed.
   const isDeadLetter = (headers['dead-letter-topic'] ?? topic) !== topic;
-  const ofKey = GROUP_ID.test(key) ? key : createHash('sha256').update(key).digest('hex');
+  const ofKey = GROUP_ID.test(key) ? key : hash('sha256', key);
   return {
     body: text.replace(FORBIDDEN, (one) => `\\u${one.charCodeAt(0).toString(16)}`),
     MessageGroupId: isDeadLetter ? unique : ofKey,

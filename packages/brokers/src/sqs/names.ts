@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 
 /** The names of topics and queues that were made by other means. */
@@ -49,6 +49,6 @@ function defaultName(prefix: string, name: string, longest: number): string {
   const readable = `${prefix}-${name.replace(/[^\w-]/g, '_')}`;
   const room = longest - SUFFIX.length;
   if (/^[a-z\d.-]+$/i.test(name) && readable.length <= room) return readable + SUFFIX;
-  const hash = createHash('sha256').update(name).digest('hex').slice(0, HASH_CHARACTERS);
-  return `${readable.slice(0, room - HASH_CHARACTERS - 1)}-${hash}${SUFFIX}`;
+  const digest = hash('sha256', name).slice(0, HASH_CHARACTERS);
+  return `${readable.slice(0, room - HASH_CHARACTERS - 1)}-${digest}${SUFFIX}`;
 }

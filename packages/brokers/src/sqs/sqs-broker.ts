@@ -31,6 +31,7 @@ import { Requests } from './requests.js';
 import { type Queue, Topology, unsafeSettings } from './topology.js';
 import { waitingIn } from './waiting.js';
 import { timeoutOption } from '../driver/timeout.js';
+import { BROKER_OPTIONS } from '../driver/option-names.js';
 
 export type { SqsNames };
 
@@ -84,15 +85,12 @@ export function sqsBroker<T extends object = Topics>(
     names: true,
     leaseMs: true,
     longPollMs: true,
-    namespace: true,
-    timeoutMs: true,
-    runtime: true,
-    onError: true,
-    logger: true,
+    ...BROKER_OPTIONS,
   });
-  const { runtime = systemRuntime, leaseMs = 30_000, longPollMs = 1_000 } = options;
+  const { prefix, names, leaseMs = 30_000, longPollMs = 1_000, ...common } = options;
+  const { runtime = systemRuntime } = common;
   const requests = new Requests(runtime, timeoutOption(options));
-  const topology = new Topology(clients.sqs, clients.sns, requests, naming(options.prefix, options.names));
+  const topology = new Topology(clients.sqs, clients.sns, requests, naming(prefix, names));
   const times = {
     leaseMs: wholeSeconds(numberOption('leaseMs', leaseMs, { min: 1, max: 3_600_000 })),
     longPollMs: wholeSeconds(numberOption('longPollMs', longPollMs, { min: 1, max: 20_000 })),
@@ -103,7 +101,7 @@ export function sqsBroker<T extends object = Topics>(
     if (!reported.has(error.message)) report(error, 'a queue of SQS can lose messages');
     reported.add(error.message);
   };
-  return createBroker<T>(sqsDriver(topology, times, warn), options);
+  return createBroker<T>(sqsDriver(topology, times, warn), common);
 }
 
 function sqsDriver(topology: Topology, times: SqsTimes, warn: (error: Error) => void): BrokerDriver {

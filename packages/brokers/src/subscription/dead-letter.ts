@@ -1,6 +1,6 @@
 // A dead letter is larger than its message, so a broker that delivered the message may refuse the letter. It then goes in
 // parts: the key goes on, and nothing is lost.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { ErrorReporter } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { BrokerDriver, BrokerRecord, Delivery } from '../contract.js';
@@ -104,7 +104,7 @@ function partsOf(
   maxBytes: number,
 ): BrokerRecord[] {
   const text = Buffer.from(JSON.stringify(record)).toString('base64');
-  const key = createHash('sha256').update(text).digest('hex');
+  const key = hash('sha256', text);
   const size = Math.floor(Math.min(SMALL_BYTES, maxBytes) / 2);
   const count = Math.ceil(text.length / size);
   return Array.from({ length: count }, (_, index) => {

@@ -9,6 +9,7 @@ import { service } from '@quorate/testing';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';
+import { natsLease } from '../../src/nats/lease.js';
 
 const connection = await connect({ servers: await service('nats') });
 afterAll(() => connection.close());
@@ -323,33 +324,36 @@ it('takes over what a former member has not given back, without waiting for its 
   expect((await mailerOf(stream)).config.ack_wait).toBe(PATIENT.leaseMs * 1e6);
 });
 
-it('keeps a member of an earlier release with another leaseMs on standby, or gives way to it', async () => {
-  const stream = newName();
-  /** Such a member receives once the last text of its own stream is empty, and writes a token there. */
-  const leasesOf = async (leaseMs: number) => {
-    const name = `${stream}-leases-${leaseMs}`;
-    await streams.add({ name, subjects: [`${name}.>`], max_msgs_per_subject: 1 });
-    const text = async () => (await streams.getMessage(name, { last_by_subj: `${name}.mailer` }))?.string();
-    return { text, take: () => client.publish(`${name}.mailer`, 'token') };
+/** The leases of the group `mailer` as members with 700 and 800 seconds see them, and a way to write beside them. */
+async function twoLeases() {
+  const base = `${newName()}-leases-`;
+  const admin = () => client.jetstreamManager();
+  const open = async (leaseMs: number) => {
+    const stream = `${base}${leaseMs}`;
+    await streams.add({ name: stream, subjects: [`${stream}.>`], max_msgs_per_subject: 1 });
+    const lease = natsLease({ client, admin, stream, subjectIn: (name) => `${name}.mailer` });
+    return { ...lease, write: (text: string) => client.publish(`${stream}.mailer`, text) };
   };
-  const standby = await leasesOf(800_000);
-  const runtime = createVirtualRuntime({ seed: 1 });
-  await using broker = natsBroker(client, { ...PATIENT, stream, runtime });
-  const subscription = await broker.subscribe(['placed'], 'mailer', () => undefined);
-  await expect.poll(standby.text).toBeTruthy();
-  await subscription.close();
-  expect(await standby.text()).toBe('');
+  return [await open(700_000), await open(800_000)] as const;
+}
 
-  const signals: AbortSignal[] = [];
-  await broker.subscribe(['placed'], 'mailer', (_, signal) => {
-    signals.push(signal);
-    return new Promise((resolve) => signal.addEventListener('abort', resolve));
-  });
-  await broker.publish(placed(1), NEVER);
-  await pollWhileTimePasses(runtime, () => signals).toHaveLength(1);
-  await (await leasesOf(700_000)).take();
-  await runtime.advance(PATIENT.leaseMs / 3);
-  await expect.poll(() => signals[0]?.aborted).toBe(true);
+it('gives a lease to the first of two members with different leaseMs that both found it free', async () => {
+  const [first, second] = await twoLeases();
+  expect([await first.read(), await second.read()]).toEqual(['', '']);
+  expect([await first.swap('', 'a', 1), await second.swap('', 'b', 1)]).toEqual([true, false]);
+  expect([await first.read(), await second.read()]).toEqual(['a', 'elsewhere']);
+  // As if the second had failed before it gave its lease up again.
+  await second.write('b');
+  expect(await second.read()).toBe('elsewhere');
+  expect(await first.swap('a', '', 0)).toBe(true);
+  expect(await second.read()).toBe('b');
+});
+
+it('takes the placeholder that a member of 1.6.0 writes for no lease', async () => {
+  const [own, other] = await twoLeases();
+  await Promise.all([own.write('held-elsewhere'), other.write('held-elsewhere')]);
+  expect(await own.read()).toBe('');
+  expect(await own.swap('', 'a', 1)).toBe(true);
 });
 
 it('lists the groups of the server, without those of dead letters', async () => {

@@ -1,0 +1,8 @@
+/** The names of the options that every broker has. */
+export const BROKER_OPTIONS = {
+  namespace: true,
+  timeoutMs: true,
+  runtime: true,
+  onError: true,
+  logger: true,
+} as const;
