@@ -28,6 +28,8 @@ for (const name of only ? [only] : Object.keys(FLAGS)) {
     for (const { line, code } of snippetsOf(
       readFileSync(join(root, 'packages', folder, 'README.md'), 'utf8'),
     )) {
+      // Bun lacks this module.
+      if (name === 'bun' && code.includes('node:sqlite')) continue;
       const file = `./${folder}-${line}.test.mjs`;
       writeFileSync(join(cwd, file), toModule(code));
       // Both run `node:test` only in their own test runners.

@@ -48,8 +48,8 @@ await writeBlock(
   PAGE,
   'sizes',
   `\`quorate\` installs at most ${OWN_MAX_KB.quorate / 1_000} MB with its libraries and its manual.
-The README's service, bundled and minified without \`pg\`, is about ${await sizeOf('.', 'bundled and minified')}.
-For less, import only the [packages that you use](../start.md#one-package-alone). These sizes also leave out the database client:
+The README's service, bundled and minified, is about ${await sizeOf('.', 'bundled and minified')}.
+For less, import only the [packages that you use](../start.md#one-package-alone). These sizes leave out the database client:
 
 ${markdownTable(['Package', 'The first program of its README', 'Minified bundle'], rows)}`,
 );

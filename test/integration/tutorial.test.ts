@@ -1,5 +1,6 @@
 // @tier slow
-// Installs the packed tarball, runs the files of docs/tutorial.md as printed with plain `node`, and does what the page tells its reader to do.
+// Follows the manual's first pages as a reader does: installs the packed tarball with their commands, and runs their programs as printed
+// with plain `node`.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,31 +10,76 @@ import { promisify } from 'node:util';
 import { claimPorts, freshDatabase } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { snippetsOf } from '../../scripts/snippets.mjs';
 import { filesOf } from '../../scripts/tutorial-files.mjs';
 
 const root = join(import.meta.dirname, '../..');
-const page = readFileSync(join(root, 'docs/tutorial.md'), 'utf8');
-const folder = mkdtempSync(join(tmpdir(), 'quorate-tutorial-'));
+const read = (path: string): string => readFileSync(join(root, path), 'utf8');
+const page = read('docs/tutorial.md');
+const home = mkdtempSync(join(tmpdir(), 'quorate-tutorial-'));
 afterAll(() => {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(home, { recursive: true, force: true });
 });
 
 const TOKEN = 'a-secret-of-16-characters-or-more';
 const SOON = { timeout: 60_000, interval: 100 };
 const run = promisify(execFile);
 
+let tarball: string;
+/** The project of the tutorial. */
+let folder: string;
 beforeAll(async () => {
-  const { stdout } = await run(process.execPath, ['scripts/pack.mjs', '--to', folder], { cwd: root });
+  tarball = (await run(process.execPath, ['scripts/pack.mjs', '--to', home], { cwd: root })).stdout.trim();
+  folder = await install(page);
+}, 900_000);
+
+/** Runs the commands `npm init` and `npm install` of a page in a new folder, and returns that folder. */
+async function install(markdown: string): Promise<string> {
+  const cwd = mkdtempSync(join(home, 'project-'));
   // The npm that runs this test passes on its settings, which would lead the install into the workspace.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^npm_(?!config_(registry|cache)$)/.test(name)),
   );
-  for (const [command] of page.matchAll(/^npm (?:\\\n|.)*/gm))
-    await run('sh', ['-c', command.replace('/path/to/tarball.tgz', `'${stdout.trim()}'`)], {
-      cwd: folder,
-      env,
+  // Without a manifest, npm would look for a project in the folders above.
+  writeFileSync(join(cwd, 'package.json'), '{}');
+  for (const [command] of markdown.matchAll(/^npm (?:init|install) (?:\\\n|.)*/gm))
+    await run('sh', ['-c', command.replace('/path/to/tarball.tgz', `'${tarball}'`)], { cwd, env });
+  return cwd;
+}
+
+it.each([
+  {
+    path: 'README.md',
+    file: 'main.mts',
+    lines: [
+      'Charged the card for order-7',
+      'Printed the invoice for order-7',
+      'Reserved the stock for order-7',
+      'Sent a mail about order-7',
+    ],
+  },
+  {
+    path: 'docs/start.md',
+    file: 'lamp.ts',
+    lines: ['Invoice for Ada: 1 lamp', 'Mail to Ada: the lamp is yours', 'Sorry, Bob: sold out'],
+  },
+])(
+  'the first program of $path runs twice, with no server',
+  { timeout: 300_000 },
+  async ({ path, file, lines }) => {
+    const markdown = read(path);
+    expect(markdown).toContain(`\`node ${file}\``);
+    const cwd = await install(markdown);
+    expect(JSON.parse(readFileSync(join(cwd, 'package.json'), 'utf8')).dependencies).toEqual({
+      quorate: expect.any(String),
     });
-}, 900_000);
+    writeFileSync(join(cwd, file), snippetsOf(markdown)[0]?.code ?? '');
+    for (const attempt of ['first run', 'second run']) {
+      const { stdout, stderr } = await run(process.execPath, [file], { cwd, env: {} });
+      expect({ lines: stdout.trim().split('\n').sort(), stderr }, attempt).toEqual({ lines, stderr: '' });
+    }
+  },
+);
 
 /** Saves the files of the tutorial, as the reader has them on reaching the heading `before`. */
 function save(before: string): void {
