@@ -1,7 +1,7 @@
 // Scheduled jobs. They are saved while one of them runs, as if its process had been killed.
 import assert from 'node:assert/strict';
 import type { JobRun, ScheduledJob, Tick } from '@quorate/outbox-and-event-sync';
-import { deferred, onAbort, sleep } from '@quorate/runtime';
+import { sleep } from '@quorate/runtime';
 import type { Site } from '../site.js';
 import {
   type Database,
@@ -126,9 +126,9 @@ const unsettledJobs = (kind: Database): Store<{ readonly owedAt: number }> => ({
     await sleep(site.runtime, 1_100);
     await earlier.pause('changed');
 
-    const end = deferred();
+    const end = Promise.withResolvers<undefined>();
     const goOn = (signal: AbortSignal): Promise<void> => {
-      onAbort(signal, () => {
+      signal.addEventListener('abort', () => {
         withFixedStack(signal.reason as Error);
       });
       return end.promise;

@@ -1,6 +1,5 @@
 // The lease of a running task that a note extends, because a request had locked the task's row.
 import assert from 'node:assert/strict';
-import { deferred } from '@quorate/runtime';
 import type { Site } from '../site.js';
 import { SERVERS, type Store, until } from '../store.js';
 
@@ -19,7 +18,7 @@ export const leaseNoteStores: Store[] = SERVERS.map((dialect) => ({
   since: 8,
   goldenOnly: true,
   async write(site) {
-    const [running, saved] = [deferred(), deferred()];
+    const [running, saved] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
     const { db, coordinator, tasks } = await open(site, dialect, () => {
       running.resolve();
       return saved.promise;

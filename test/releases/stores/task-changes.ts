@@ -23,7 +23,7 @@ export const taskChangeStores: Store[] = DATABASES.map((kind) => ({
   since: 7,
   serverTimes: true,
   async write(site) {
-    const started = (await import('@quorate/runtime')).deferred();
+    const started = Promise.withResolvers<undefined>();
     const hang = (): Promise<never> => new Promise(() => started.resolve());
     const [worker, { tasks }] = [await open(site, kind, hang), await open(site, kind, hang)];
     await tasks.begin({ id: 'followed', input: 'old' });

@@ -1,6 +1,5 @@
 // The options of topics: limits in use, a key that waits for one, a pause, and dedupe keys.
 import assert from 'node:assert/strict';
-import { deferred } from '@quorate/runtime';
 import type { Site } from '../site.js';
 import { type Database, DATABASES, HOUR_MS, ORDER, type Store, until } from '../store.js';
 import { openEvents } from './outbox.js';
@@ -101,7 +100,7 @@ const leasedKeys = (kind: Database): Store<null> => ({
   async write(site) {
     const { kit, db, publish, status } = await openEvents(site, kind);
     const job = (key: string, id: string) => ({ topic: 'job', key, id, payload: null });
-    const end = deferred();
+    const end = Promise.withResolvers<undefined>();
     let hasBegun = false;
     const handle = (): Promise<void> => {
       hasBegun = true;
