@@ -8,13 +8,6 @@ import { BREAK_ALL, filesOf, SIMULATION_ENV } from './test/test-files.js';
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
 // which packages such as @opentelemetry/api keep code that only bundlers can load.
 const conditions = ['@quorate/source', ...defaultServerConditions.filter((one) => one !== 'module')];
-const sources = {
-  plugins: [prebuilt()],
-  resolve: { conditions },
-  ssr: { resolve: { conditions } },
-  // Vitest loads the global set-up in an environment of its own.
-  environments: { __vitest__: { resolve: { conditions } } },
-};
 
 /** Only what hangs is to be ended: on a busy machine everything takes many times as long. */
 const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { timeout: 60_000 } } };
@@ -36,7 +29,12 @@ const quiet = process.env['TEST_TIER'] === 'quick' ? ['test/quiet-warnings.ts'] 
  * - `silence` does too, with deadlines of a second or two; it runs last and alone, so that no other test starves it
  */
 export default defineConfig({
-  ...sources,
+  // The projects inherit these.
+  plugins: [prebuilt()],
+  resolve: { conditions },
+  ssr: { resolve: { conditions } },
+  // Vitest loads the global set-up in an environment of its own.
+  environments: { __vitest__: { resolve: { conditions } } },
   test: {
     experimental: { vcsProvider: './scripts/changed-files.mjs' },
     // Half of all files wait for servers and processes most of the time, and the others use the cores meanwhile.
@@ -49,7 +47,6 @@ export default defineConfig({
     ],
     projects: [
       {
-        ...sources,
         test: {
           name: 'unit',
           setupFiles: ['test/before-each-file.ts', 'test/property-seed.ts', ...quiet],
@@ -60,7 +57,6 @@ export default defineConfig({
         },
       },
       {
-        ...sources,
         test: {
           name: 'simulation',
           include: filesOf('simulation'),
@@ -74,7 +70,6 @@ export default defineConfig({
         },
       },
       {
-        ...sources,
         test: {
           name: 'integration',
           include: filesOf('integration'),
@@ -92,7 +87,6 @@ export default defineConfig({
         },
       },
       {
-        ...sources,
         test: {
           name: 'silence',
           include: filesOf('silence'),
