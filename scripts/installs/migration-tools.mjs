@@ -32,9 +32,9 @@ const COMPARING = {
     sqlite: ['dropped', 'kept'],
   },
   'mikro-orm migration:create': {
-    postgres: ['failed', 'kept'],
+    postgres: ['offered', 'kept'],
     mysql: ['offered', 'kept'],
-    sqlite: ['offered', 'kept'],
+    sqlite: ['failed', 'kept'],
   },
   'typeorm synchronize': { postgres: ['kept'], mysql: ['kept'], sqlite: ['kept'] },
   'typeorm schema:drop': { postgres: ['kept'], mysql: ['dropped'], sqlite: ['dropped'] },
