@@ -40,9 +40,6 @@ describe('a file', () => {
 
   it.each([
     ['a byte order mark', `\ufeff${json}`],
-    ['UTF-16', Buffer.from(`\ufeff${json}`, 'utf16le')],
-    ['UTF-16 without a mark', Buffer.from(json, 'utf16le')],
-    ['UTF-16 in the other byte order', Buffer.from(`\ufeff${json}`, 'utf16le').swap16()],
     ['comments and a trailing comma', '// shop\n{ /* few */ "maxItems": 20, "banner": "Café // open", }'],
     ['keys in another letter case', '{ "$schema": "x", "max_items": "20", "BANNER": "Café // open" }'],
   ])('with %s reads like a clean one', async (_, content) => {
@@ -61,6 +58,9 @@ describe('a file', () => {
 
   it.each([
     [/shop\.conf, line 3: .*save it as UTF-8/, Buffer.from(json, 'latin1')],
+    [/shop\.conf: .*UTF-16.*save it as UTF-8/, Buffer.from(`\ufeff${json}`, 'utf16le')],
+    [/shop\.conf: .*UTF-16.*save it as UTF-8/, Buffer.from(`\ufeff${json}`, 'utf16le').swap16()],
+    [/shop\.conf: .*UTF-16.*save it as UTF-8/, Buffer.from('maxItems: 20\n', 'utf16le'), yaml],
     [/shop\.conf, line 3: the syntax is wrong(?!.*sesame)/, '{\n"maxItems": 1\n"banner": "sesame"}'],
     [/shop\.conf, line 2: the syntax is wrong(?!.*sesame)/, 'maxItems: 1\nbanner: sesame: x\n', yaml],
     [/shop\.conf, line 2: maxItems: .*number/, '{\n"maxItems": "many"}'],
@@ -72,7 +72,7 @@ describe('a file', () => {
   it('with a misspelt key says where, and what was meant', async () => {
     const { errors } = await read(await file('open: yes\nmaxItmes: 20\n', yaml));
     expect(errors).toEqual([
-      expect.stringMatching(/shop\.conf, line 2: maxItmes is no key; did you mean maxItems\?/),
+      expect.stringMatching(/shop\.conf, line 2: maxItmes is not a key; did you mean maxItems\?/),
     ]);
   });
 
@@ -131,6 +131,8 @@ describe('the environment', () => {
   it('names the variable that does not fit, or nearly names a key', async () => {
     await expect(read(env({ SHOP_OPEN: 'perhaps' }))).rejects.toThrow(/SHOP_OPEN: open: .*boolean/);
     const { errors } = await read(env({ SHOP_MAXITEMS: '1', SHOP_SERVICE_HOST: 'x' }));
-    expect(errors).toEqual([expect.stringMatching(/SHOP_MAXITEMS is no key; did you mean SHOP_MAX_ITEMS\?/)]);
+    expect(errors).toEqual([
+      expect.stringMatching(/SHOP_MAXITEMS is not a key; did you mean SHOP_MAX_ITEMS\?/),
+    ]);
   });
 });

@@ -1,7 +1,6 @@
 import { type Backend, ConfigError } from '@quorate/config-and-naming';
 import { createHlc, formatHlc, parseHlc } from '@quorate/logical-clocks';
 import {
-  deferred,
   errorReporter,
   type ErrorReportOptions,
   type Health,
@@ -88,7 +87,7 @@ export function broadcastBackend(
   const replica = new Replica(store);
   const stop = new AbortController();
   const tracker = new HealthTracker(runtime, { stalledAfterMs: Infinity });
-  const started = deferred();
+  const started = Promise.withResolvers<void>();
   const starting = runtime.setTimer(startMs, started.resolve);
   const now = (): string => formatHlc(clock.now());
 

@@ -1,9 +1,9 @@
-import { abortable, type Deferred, deferred, onAbort, type Runtime, type Timer } from '@quorate/runtime';
+import { abortable, onAbort, type Runtime, type Timer } from '@quorate/runtime';
 import type { BackendCall, WatchCall, WatchEvent } from '../contract.js';
 
 /** Wakes everybody who waits for the next change. */
 export class Bell {
-  #next: Deferred<void> = deferred();
+  #next: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** Resolves at the next ring, or when the signal aborts. Take it before you look, so that no change is missed. */
   next(signal?: AbortSignal): Promise<void> {
@@ -12,7 +12,7 @@ export class Bell {
 
   ring(): void {
     const rung = this.#next;
-    this.#next = deferred();
+    this.#next = Promise.withResolvers();
     rung.resolve();
   }
 }
@@ -52,13 +52,13 @@ export async function* watchChanges(
 ): AsyncGenerator<WatchEvent, void, undefined> {
   const { runtime, bell, confirmMs } = source;
   let position: Position = { revision: after, history };
-  let wake = deferred();
+  let wake = Promise.withResolvers<void>();
   /** Undefined when a confirmation is due. Rings do not put it off: they may all be for other keys. */
   let timer: Timer | undefined;
   const ignore = onAbort(signal, () => wake.resolve());
   try {
     while (!isAborted(signal)) {
-      wake = deferred();
+      wake = Promise.withResolvers<void>();
       void bell.next().then(wake.resolve);
       const confirm = timer === undefined;
       const { events, ...reached } = await abortable(

@@ -36,7 +36,7 @@ export function environmentLayer(
         const meant = nearestName(rest(name), names.map(rest));
         // Without a prefix, most variables belong to others.
         const isOurs = meant !== undefined && (prefix !== '' || spelling(meant) === spelling(name));
-        return isOurs ? [`${name} is no key; did you mean ${prefix}${meant}?`] : [];
+        return isOurs ? [`${name} is not a key; did you mean ${prefix}${meant}?`] : [];
       });
   };
   return Object.assign(read, { placeOf, unread }) satisfies DescribedLayer;

@@ -6,7 +6,7 @@
 //   another identity ─────────────────────────────────────────▶ foreign     it keeps its values, and says so
 //
 // An identity is a list of ids, and two are the same if they share one. `reconcile` joins two.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { randomId, type Runtime } from '@quorate/runtime';
 import { entryOf } from '../mirror/bounded-backend.js';
 import type { Backend, BackendCall, Entry, EntryWrite } from '../contract.js';
@@ -129,7 +129,7 @@ export class Lineage {
 }
 
 function hashOf(text: string): string {
-  return createHash('sha256').update(text).digest('hex').slice(0, 32);
+  return hash('sha256', text).slice(0, 32);
 }
 
 /** An entry that is no identity has no ids, and is replaced. */

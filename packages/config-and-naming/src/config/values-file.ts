@@ -70,7 +70,7 @@ function duplicatesIn(path: string, node: ValueNode): readonly string[] {
   });
 }
 
-/** UTF-8 or UTF-16, with or without a byte order mark. Other encodings cannot be told apart, so they are refused. */
+/** Refuses any encoding but UTF-8, with the first line that is not. UTF-16 has NUL bytes, and no line is right. */
 function decode(path: string, bytes: Buffer): string {
   const text = savedText(bytes);
   if (text !== undefined) return text;
@@ -79,11 +79,7 @@ function decode(path: string, bytes: Buffer): string {
     .split('\n')
     .findIndex((line) => !isUtf8(Buffer.from(line, 'latin1')));
   const line = !bytes.includes(0) && index >= 0 ? index + 1 : undefined;
-  throw invalid(
-    path,
-    line,
-    'its encoding is neither UTF-8 nor UTF-16, but perhaps Windows-1252; save it as UTF-8',
-  );
+  throw invalid(path, line, 'it has another encoding, such as UTF-16 or Windows-1252; save it as UTF-8');
 }
 
 function jsonWithComments(text: string): ValueNode | undefined {

@@ -1,7 +1,7 @@
 // Rights over HTTP. Tokens are kept in the backend as hashes, next to the configuration that they protect:
 //
 //   access/NAME ──▶ role, namespaces, hash of the secret          a token is NAME.SECRET
-import { createHash, timingSafeEqual } from 'node:crypto';
+import { hash, timingSafeEqual } from 'node:crypto';
 
 /** The rights of somebody who uses the HTTP interface. */
 export interface Grant {
@@ -21,7 +21,7 @@ export interface StoredGrant extends Omit<Grant, 'name'> {
 export const accessKey = (name: string): string => `access/${name}`;
 
 export function hashOf(secret: string): string {
-  return createHash('sha256').update(secret).digest('base64');
+  return hash('sha256', secret, 'base64');
 }
 
 /** Whether a grant allows a role in a namespace. */

@@ -1,6 +1,6 @@
 // Chooses among the instances of a service: first the candidates, by health and zone, then one of them, by strategy.
 import { createRendezvous } from '@quorate/hash-ring/rendezvous';
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Instance } from './service-list.js';
 
 /** How `naming.pick` chooses. */
@@ -18,6 +18,13 @@ export interface PickOptions {
    * @defaultValue `weighted`
    */
   readonly strategy?: 'weighted' | 'round-robin' | 'least-load' | undefined;
+}
+
+const PICK_OPTIONS = { zone: true, key: true, strategy: true } as const;
+
+/** Refuses an unknown option. An instance may stand for its `zone`. */
+export function checkPickOptions(place: string, options: PickOptions): void {
+  if (!Object.hasOwn(options, 'confirmed')) optionNames(place, options, PICK_OPTIONS);
 }
 
 /** The instances that take the calls from one zone. */

@@ -6,7 +6,7 @@
 //
 // A release lists its trials in `trials`. It also has the newest one in `values`, `to` and `before`, for readers that know
 // one trial only: they never give a trial to more instances than it is for.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 
 /** The part of a fleet that gets a release: the instances that fit both conditions. */
@@ -155,10 +155,7 @@ function without(trials: readonly Trial[], taken: Values): readonly Trial[] {
 }
 
 function isAmong({ to: { share = 1, labels }, sample }: Trial, instance: ConfigInstance): boolean {
-  const hash = createHash('sha256')
-    .update(sample + instance.id)
-    .digest()
-    .readUInt32BE();
+  const draw = hash('sha256', sample + instance.id, 'buffer').readUInt32BE();
   const fits = ([name, value]: [string, string]): boolean => instance.labels[name] === value;
-  return hash / 2 ** 32 < share && Object.entries(labels ?? {}).every(fits);
+  return draw / 2 ** 32 < share && Object.entries(labels ?? {}).every(fits);
 }

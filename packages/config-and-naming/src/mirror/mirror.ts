@@ -1,6 +1,5 @@
 import {
   DeadlineError,
-  deferred,
   describeError,
   type ErrorReporter,
   type Health,
@@ -122,7 +121,7 @@ export class Mirror {
   readonly #options: Options;
   readonly #prefix: string;
   readonly #follower: Follower;
-  readonly #answered = deferred();
+  readonly #answered = Promise.withResolvers<void>();
   readonly #closed = new AbortController();
   /** Rings after each event, and after each failure of the watch. */
   readonly #bell = new Bell();

@@ -15,7 +15,7 @@ import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
 import type { Backend, WatchEvent } from '../contract.js';
 import { checkTtl } from '../core/checked-writes.js';
 import { instanceKey, instanceOf, INSTANCES, placeOf, type StoredInstance } from '../core/instances.js';
-import { Balancer, type PickOptions } from '../core/pick.js';
+import { Balancer, checkPickOptions, type PickOptions } from '../core/pick.js';
 import { nameOption } from '../core/releases.js';
 import { type Instance, ServiceList } from '../core/service-list.js';
 import { ConfigError } from '../errors.js';
@@ -186,7 +186,7 @@ class FollowedNaming implements Naming {
   }
 
   pick(service: string, options: PickOptions = {}): Instance | undefined {
-    optionNames('Naming.pick', options, { zone: true, key: true, strategy: true });
+    checkPickOptions('Naming.pick', options);
     return this.#balancers.get(service)?.pick(this.lookup(service), options, this.#runtime.random());
   }
 
@@ -235,8 +235,7 @@ class FollowedNaming implements Naming {
 
   /** Reports once that a URL would change this name, so that calls by URL miss the service. */
   #warnUnlessHost(service: string): void {
-    const url = `http://${service}`;
-    if ((URL.canParse(url) && new URL(url).hostname === service) || this.#reportedNames.has(service)) return;
+    if (URL.parse(`http://${service}`)?.hostname === service || this.#reportedNames.has(service)) return;
     this.#reportedNames.add(service);
     const message =
       'a URL cannot have exactly this name as its host; use a name in lower case, such as order-service';

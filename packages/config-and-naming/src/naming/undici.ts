@@ -1,10 +1,10 @@
 // Service names as hosts, for undici and for every `fetch` that takes a dispatcher.
 import type { Naming, PickOptions } from '@quorate/config-and-naming';
 import type { Dispatcher } from 'undici';
-import { optionNames } from '@quorate/runtime';
+import { checkPickOptions } from '../core/pick.js';
 
 /**
- * Makes a dispatcher of undici 7 that calls services by name: `new Agent().compose(serviceInterceptor(naming))`. Hosts that
+ * Makes a dispatcher of undici that calls services by name: `new Agent().compose(serviceInterceptor(naming))`. Hosts that
  * are no known service are called as they are. A request counts as load until its response has ended or failed.
  *
  * Nothing is repeated. Compose undici's `interceptors.retry()` after it, and each attempt picks again.
@@ -13,7 +13,7 @@ export function serviceInterceptor(
   naming: Pick<Naming, 'acquire'>,
   options: PickOptions = {},
 ): Dispatcher.DispatcherComposeInterceptor {
-  optionNames('serviceInterceptor', options, { zone: true, key: true, strategy: true });
+  checkPickOptions('serviceInterceptor', options);
   return (dispatch) => (request, handler) => {
     const call =
       request.origin === undefined ? undefined : naming.acquire(new URL(request.origin).hostname, options);

@@ -352,10 +352,7 @@ async function servicesOf(backend: Backend): Promise<Readonly<Record<string, rea
   for (const entry of (await backend.get(INSTANCES)).entries) {
     const { service } = placeOf(entry.key);
     const instance = instanceOf(entry);
-    if (instance === undefined) continue;
-    const instances = services.get(service) ?? [];
-    instances.push(instance);
-    services.set(service, instances);
+    if (instance !== undefined) services.getOrInsert(service, []).push(instance);
   }
   return Object.fromEntries(services);
 }

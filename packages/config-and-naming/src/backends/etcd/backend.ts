@@ -8,7 +8,6 @@ import {
 } from '@quorate/config-and-naming';
 import {
   abortable,
-  deferred,
   identifierOption,
   InvalidOptionError,
   optionNames,
@@ -181,7 +180,7 @@ async function keepAlive(
   lease: string,
   signal: AbortSignal | undefined,
 ): Promise<number> {
-  const answer = deferred<{ readonly TTL: string }>();
+  const answer = Promise.withResolvers<{ readonly TTL: string }>();
   stream
     .on('data', answer.resolve)
     .on('error', answer.reject)

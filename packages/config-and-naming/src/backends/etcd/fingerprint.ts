@@ -1,6 +1,6 @@
 // The history of a revision in etcd. A restore from a snapshot can keep the cluster's id and reuse its revisions, so the
 // history is a hash of the entries themselves: two stores that agree on them are the same for a watcher.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Entry, RemovedEntry } from '@quorate/config-and-naming';
 
 /** A hash of a set of entries that follows their changes. */
@@ -28,12 +28,9 @@ export class Fingerprint {
       this.#hashes.delete(key);
     }
     for (const { key, revision, value } of entries) {
-      const hash = createHash('sha256')
-        .update(`${key}\0${String(revision)}\0${value}`)
-        .digest()
-        .readBigUInt64BE();
-      this.#hashes.set(key, hash);
-      this.#sum ^= hash;
+      const digest = hash('sha256', `${key}\0${String(revision)}\0${value}`, 'buffer').readBigUInt64BE();
+      this.#hashes.set(key, digest);
+      this.#sum ^= digest;
     }
   }
 }
