@@ -6,6 +6,7 @@ import {
   type Health,
   linkSignals,
   numberOption,
+  optionNames,
   type Runtime,
   seededRandom,
   sleep,
@@ -22,6 +23,7 @@ import type {
   Transport,
   Unsubscribe,
 } from './contract.js';
+import { REQUEST_OPTIONS } from './core/request-options.js';
 import type { Responder } from './core/channels.js';
 import { TransportError } from './errors.js';
 import { sendOrReport } from './events.js';
@@ -69,6 +71,15 @@ const MAX_HELD_BYTES = 16 * 1024 * 1024;
  * Throws `InvalidOptionError` for an invalid plan. Starting and closing it also starts and closes `inner`.
  */
 export function withFaults(inner: Transport, plan: FaultPlan, seed: number): Transport {
+  optionNames('plan', plan, {
+    loss: true,
+    duplicate: true,
+    reorder: true,
+    reorderMs: true,
+    corrupt: true,
+    delay: true,
+    clog: true,
+  });
   return new FaultyTransport(inner, plan, seededRandom(seed));
 }
 
@@ -187,6 +198,7 @@ class FaultyTransport implements Transport {
   }
 
   async request(to: NodeId, channel: string, body: Uint8Array, options: RequestOptions): Promise<Uint8Array> {
+    optionNames('Transport.request', options, REQUEST_OPTIONS);
     const peer = this.#peers.get(to);
     if (peer === undefined || options.signal?.aborted === true || !(options.timeoutMs > 0)) {
       return this.#inner.request(to, channel, body, options);

@@ -19,6 +19,7 @@ import type {
   Transport,
   Unsubscribe,
 } from './contract.js';
+import { REQUEST_OPTIONS } from './core/request-options.js';
 import type { Responder } from './core/channels.js';
 import { TransportError } from './errors.js';
 import { tellPeerEvent } from './events.js';
@@ -73,6 +74,7 @@ class Namespace implements Transport {
   }
 
   async request(to: NodeId, channel: string, body: Uint8Array, options: RequestOptions): Promise<Uint8Array> {
+    optionNames('Transport.request', options, REQUEST_OPTIONS);
     if (!this.#open) throw notOpen(to);
     return this.#untilClosed(to, options.signal, (signal) =>
       this.#inner.request(to, this.#prefix + channel, body, { timeoutMs: options.timeoutMs, signal }),

@@ -1,12 +1,12 @@
-import { deferred, type Deferred } from '@quorate/runtime';
+import type { Deferred } from '@quorate/runtime';
 
 /** Notifies any number of waiters of the next change, through one promise. */
 export class Notifier {
-  #next: Deferred<void> | undefined;
+  #next: PromiseWithResolvers<void> | undefined;
 
   /** Resolves at the next `notify`. */
   next(): Promise<void> {
-    this.#next ??= deferred();
+    this.#next ??= Promise.withResolvers();
     return this.#next.promise;
   }
 

@@ -94,7 +94,7 @@ class AddressExchange implements AddressSharing {
       return `${id} cannot connect to ${missing.join(', ')}; list them in the peers of its link, and check the network between them`;
     };
     const asked = newcomers.filter((id) => connected.includes(id));
-    // An earlier release has no handler, and its operator lists the addresses.
+    // A newcomer that has not started its group has no handler.
     const problems = await Promise.all(asked.map((id) => findProblem(id).catch(() => undefined)));
     return problems.find((problem) => problem !== undefined);
   }

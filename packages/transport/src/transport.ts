@@ -27,6 +27,7 @@ import type {
   Transport,
   Unsubscribe,
 } from './contract.js';
+import { REQUEST_OPTIONS } from './core/request-options.js';
 import { ChannelTable, type Responder } from './core/channels.js';
 import * as envelope from './core/envelope.js';
 import { TransportError, type TransportErrorCode } from './errors.js';
@@ -147,7 +148,7 @@ class LinkTransport implements Transport {
     this.#peers.set(this.self, self);
   }
 
-  start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+  async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
     optionNames('Transport.start', options, { signal: true });
     return (this.#starting ??= this.#start(options.signal));
   }
@@ -177,7 +178,6 @@ class LinkTransport implements Transport {
   }
 
   request(to: NodeId, channel: string, body: Uint8Array, options: RequestOptions): Promise<Uint8Array> {
-    optionNames('Transport.request', options, { timeoutMs: true, signal: true });
     return withSpan(
       () => callSpan('client', channel, this.self, to),
       () => this.#request(to, channel, body, options),
@@ -188,7 +188,7 @@ class LinkTransport implements Transport {
     return new Promise((resolve, reject) => {
       // An error thrown here rejects the promise.
       const { wire } = this.#channels.named(channel);
-      const { signal } = options;
+      const { signal } = optionNames('Transport.request', options, REQUEST_OPTIONS);
       const timeoutMs = numberOption('timeoutMs', options.timeoutMs, { max: MAX_TIMEOUT_MS });
       this.#checkBody(body, to);
       if (this.#state !== 'open') throw notOpen(to);

@@ -1,5 +1,6 @@
-import { abortable, deadline, DeadlineError, deferred, optionNames } from '@quorate/runtime';
+import { abortable, deadline, DeadlineError, optionNames } from '@quorate/runtime';
 import type { NodeId, RequestOptions, Transport } from './contract.js';
+import { REQUEST_OPTIONS } from './core/request-options.js';
 
 /**
  * Resolves when there is a session with each of `peers`, so that a service can wait for those that it needs before it
@@ -13,11 +14,11 @@ export async function whenReady(
   peers: Iterable<NodeId>,
   options: RequestOptions,
 ): Promise<void> {
-  optionNames('whenReady', options, { timeoutMs: true, signal: true });
+  optionNames('whenReady', options, REQUEST_OPTIONS);
   const missing = new Set(peers);
   missing.delete(transport.self);
   const wanted = new Set(missing);
-  const ready = deferred();
+  const ready = Promise.withResolvers<void>();
   const limit = deadline(transport.runtime, options.timeoutMs, { signal: options.signal });
   const leave = transport.onPeer(({ type, peer }) => {
     if (type === 'up') missing.delete(peer);

@@ -118,7 +118,7 @@ describe('a link over a broker, under a stream that fills its window', () => {
     expect(run).toMatchObject(WHOLE);
   });
 
-  it('works with a peer that sends or reads no totals, as version 1.4.0', async () => {
+  it('works if every total is lost', async () => {
     expect(await stream(({ kind }) => (kind === 'total' ? Infinity : 0))).toMatchObject(WHOLE);
   });
 });

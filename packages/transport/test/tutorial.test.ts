@@ -8,7 +8,6 @@ it('the tutorial on links shows, block by block, all of the link over MessagePor
   const tutorial = read('../../../docs/extending/link.md');
   const blocks = [...tutorial.matchAll(/^```ts no-run\n([\s\S]*?)^```$/gm)].map(([, code]) => code ?? '');
   expect(blocks.length).toBeGreaterThan(5);
-  // Readers cannot import this internal helper.
-  const source = read('../src/worker.ts').replaceAll(/^.*reportUnknownOptions.*$/gm, '');
+  const source = read('../src/worker.ts');
   expect(withoutBlankLines(blocks.join('\n'))).toEqual(withoutBlankLines(source));
 });

@@ -89,7 +89,9 @@ export function optionNames<T extends object>(
 /** Whether Quorate has made this object around a signal. Such objects are copied and extended, so only their members tell. */
 function bringsSignal(given: object): boolean {
   const isContext = 'gid' in given && 'branch' in given && 'op' in given;
-  return 'signal' in given && (isContext || 'remainingMs' in given || Symbol.dispose in given);
+  return (
+    'signal' in given && (isContext || 'remainingMs' in given || 'chunks' in given || Symbol.dispose in given)
+  );
 }
 
 /** The most bytes that an identifier may take on the wire. */

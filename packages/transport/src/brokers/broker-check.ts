@@ -2,7 +2,7 @@
  * The start of a link over a broker. Brokers drop forbidden and oversized messages without telling the sender, and clients
  * wait for a broker that is down, so a node finds out by sending messages to itself.
  */
-import { abortable, deadline, deferred, describeError, type Runtime, type Timer } from '@quorate/runtime';
+import { abortable, deadline, describeError, type Runtime, type Timer } from '@quorate/runtime';
 import { TransportError } from '../errors.js';
 
 const FIRST_REPEAT_MS = 100;
@@ -32,7 +32,7 @@ export class BrokerCheck {
 
   /** Publishes a message, again and again, until it comes back. */
   async echo(message: Uint8Array, publish: (message: Uint8Array) => void, problem: string): Promise<void> {
-    const back = deferred();
+    const back = Promise.withResolvers<void>();
     this.#awaited = {
       bytes: message.length,
       arrived: () => {

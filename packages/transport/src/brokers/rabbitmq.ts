@@ -3,15 +3,7 @@
  *
  * @packageDocumentation
  */
-import {
-  abortable,
-  type Deferred,
-  deferred,
-  onAbort,
-  optionNames,
-  type Runtime,
-  systemRuntime,
-} from '@quorate/runtime';
+import { abortable, onAbort, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isError, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
@@ -81,7 +73,7 @@ class RabbitmqBus implements Bus {
   ) {}
 
   start(subjects: readonly string[], events: BusEvents): Promise<void> {
-    let first: Deferred<void> | undefined = deferred();
+    let first: PromiseWithResolvers<void> | undefined = Promise.withResolvers();
     const started = first.promise;
     const turn = async (given: Turn): Promise<number> => {
       const lost = new AbortController();

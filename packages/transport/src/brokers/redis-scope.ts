@@ -1,6 +1,6 @@
 /**
  * The channels of Redis ignore database numbers and key prefixes. Two deployments that rely on those to stay apart, and that have
- * the same `clusterId`, would therefore form one cluster. Other channel names would cut off nodes of earlier releases. So each node
+ * the same `clusterId`, would therefore form one cluster. Other channel names would cut off nodes of 1.6.0. So each node
  * subscribes to one more channel, on which nothing is sent and whose name tells its database and prefix, and refuses to start
  * beside a node with another one.
  */

@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import { booleanOption, deferred, optionNames, systemRuntime } from '@quorate/runtime';
+import { booleanOption, optionNames, systemRuntime } from '@quorate/runtime';
 import { openRedis, type Redis, RedisError, type RedisSubscription } from '@quorate/runtime/internal/redis';
 import type { Bus, BusEvents } from '@quorate/transport';
 import { RedisPublisher } from './redis-publisher.js';
@@ -72,7 +72,7 @@ class RedisBus implements Bus {
   }
 
   #subscribe(channels: readonly string[], events: BusEvents): Promise<void> {
-    const started = deferred();
+    const started = Promise.withResolvers<void>();
     let wasUp = false;
     this.#subscription = this.#redis.subscribeToBytes(channels, {
       message: (_channel, message) => {

@@ -1,5 +1,5 @@
 /** The messages of links over a broker; docs/reference/formats.md has their layout. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { FIFO_OVERHEAD } from './fifo.js';
@@ -25,7 +25,7 @@ export type BusMessage =
   | { readonly kind: 'total'; readonly epoch: number; readonly bytes: number };
 
 const KINDS: readonly Exclude<BusMessage['kind'], 'total'>[] = ['here', 'bye', 'packets', 'taken'];
-/** A total travels as a `taken` with this added to its epoch. Version 1.4.0 and older ignore it, as one of another session. */
+/** A total travels as a `taken` with this added to its epoch. */
 const TOTAL_MARK = 2 ** 52;
 
 export function encodeBusMessage(from: string, message: BusMessage): Uint8Array {
@@ -73,12 +73,9 @@ export function readBusMessage(bytes: Uint8Array): BusMessage & { readonly from:
  * the tools of the broker; the hash keeps similar names apart.
  */
 export function subjectOf(clusterId: string, node?: string): string {
-  const hash = createHash('sha256')
-    .update(JSON.stringify([clusterId, node]))
-    .digest('hex')
-    .slice(0, 16);
+  const digest = hash('sha256', JSON.stringify([clusterId, node])).slice(0, 16);
   const names = node === undefined ? [clusterId] : [clusterId, node];
-  return ['quorate', ...names.map((name) => name.replace(/[^A-Za-z0-9_-]+/g, '_').slice(0, 60)), hash].join(
+  return ['quorate', ...names.map((name) => name.replace(/[^A-Za-z0-9_-]+/g, '_').slice(0, 60)), digest].join(
     '.',
   );
 }

@@ -301,7 +301,15 @@ export function authSettings(auth: TcpAuth): TcpAuthSettings {
   // A caller without types may have left this out.
   const given = auth as { readonly tls?: TcpTlsOptions; readonly secret?: unknown } | null | undefined;
   if (given?.tls !== undefined && given.secret === undefined) {
-    const { tls } = given;
+    const tls = optionNames('auth.tls', given.tls, {
+      ca: true,
+      cert: true,
+      key: true,
+      passphrase: true,
+      minVersion: true,
+      verifyNodeId: true,
+      selfCheck: true,
+    });
     for (const part of ['ca', 'cert', 'key'] as const) {
       const value: unknown = tls[part];
       const missing = Array.isArray(value) ? value.length === 0 : !value;
