@@ -231,7 +231,8 @@ class MemoryLog implements LogStorage {
     await this.#settle(true);
   }
 
-  close(): Promise<void> {
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    optionNames('LogStorage.close', options, { drainMs: true });
     return this.#lifecycle.close(async () => {
       await Promise.resolve();
       if (this.#medium.holder !== this) return;

@@ -1,5 +1,5 @@
 import { randomId, systemRuntime } from '@quorate/runtime';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
@@ -59,7 +59,7 @@ async function takeSocket(directory: string, base: string, own: string): Promise
 }
 
 async function lockPipe(directory: string): Promise<DirectoryLock> {
-  const name = createHash('sha256').update(directory.toLowerCase()).digest('hex');
+  const name = hash('sha256', directory.toLowerCase());
   const server = await listen(`\\\\.\\pipe\\quorate-${name}`, directory);
   return { release: () => close(server) };
 }

@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto';
-import { deferred, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
+import { hash } from 'node:crypto';
+import { type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { ServerDialect, SqlDatabase } from '@quorate/sql';
 import { checkOwnSession, keptForGood, lockKeyOf } from '@quorate/sql/internal';
@@ -40,13 +40,11 @@ const STATEMENTS: Readonly<Record<ServerDialect, Record<'lock' | 'unlock' | 'lim
  * session is replaced. Meanwhile only the epoch keeps a second writer out, which is enough for safety.
  */
 export async function lockLog({ database, name, runtime, timeoutMs, report }: LogLockOptions): Promise<Loop> {
-  const key = createHash('sha256')
-    .update(lockKeyOf(database, `quorate log ${name}`))
-    .digest();
+  const key = hash('sha256', lockKeyOf(database, `quorate log ${name}`), 'buffer');
   const values =
     database.dialect === 'postgres' ? [key.readInt32BE(0), key.readInt32BE(4)] : [key.toString('hex')];
   const { lock, unlock, limit, unlimit } = STATEMENTS[database.dialect];
-  const first = deferred();
+  const first = Promise.withResolvers<void>();
   let wasHeld = false;
 
   const hold = ({ signal, stopping, progress }: Turn): Promise<number> =>

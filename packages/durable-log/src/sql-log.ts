@@ -436,7 +436,7 @@ class SqlLog implements LogStorage {
     return worstHealth(this.#health.health(), this.#open?.lock.health());
   }
 
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
     optionNames('LogStorage.close', options, { drainMs: true });
     const { drainMs } = options;
     const limitMs = drainOption(drainMs) + CLOSE_GRACE_MS;

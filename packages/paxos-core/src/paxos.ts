@@ -7,7 +7,7 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import { appliedSnapshot, type LogStatus, toMembership } from '@quorate/replicated-log/core';
+import { appliedSnapshot, coreOptionNames, type LogStatus, toMembership } from '@quorate/replicated-log/core';
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { type Ballot, isReachable } from './core/ballot.js';
@@ -74,25 +74,7 @@ export interface PaxosCore extends ConsensusCore<PaxosMessage, PaxosStatus> {
  * (EuroSys 2023): a leader is elected because it reaches a quorum, and prepares the whole log once.
  */
 export function createPaxos(options: PaxosOptions): PaxosCore {
-  optionNames('createPaxos', options, {
-    electionTicks: true,
-    priority: true,
-    quorums: true,
-    id: true,
-    membership: true,
-    recovered: true,
-    seed: true,
-    heartbeatTicks: true,
-    leaseDriftBound: true,
-    forwardProposals: true,
-    maxBytesPerMessage: true,
-    maxInflightMessages: true,
-    maxInflightBytes: true,
-    maxUncommittedBytes: true,
-    maxCommandBytes: true,
-    maxApplyingBytes: true,
-    maxPendingReads: true,
-  });
+  optionNames('createPaxos', options, { ...coreOptionNames, priority: true, quorums: true });
   return new Paxos(new PaxosState(checkOptions(options)));
 }
 

@@ -7,7 +7,13 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import { appliedSnapshot, type LogStatus, toMembership, voteOutcome } from '@quorate/replicated-log/core';
+import {
+  appliedSnapshot,
+  coreOptionNames,
+  type LogStatus,
+  toMembership,
+  voteOutcome,
+} from '@quorate/replicated-log/core';
 import { InvalidOptionError, integerOption, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { changeMembership, onApplied } from './core/configuration.js';
@@ -94,25 +100,7 @@ export interface RaftCore extends ConsensusCore<RaftMessage, RaftStatus> {
  * ```
  */
 export function createRaft(options: RaftOptions): RaftCore {
-  optionNames('createRaft', options, {
-    seed: true,
-    electionTicks: true,
-    preVote: true,
-    checkQuorum: true,
-    id: true,
-    membership: true,
-    recovered: true,
-    heartbeatTicks: true,
-    leaseDriftBound: true,
-    forwardProposals: true,
-    maxBytesPerMessage: true,
-    maxInflightMessages: true,
-    maxInflightBytes: true,
-    maxUncommittedBytes: true,
-    maxCommandBytes: true,
-    maxApplyingBytes: true,
-    maxPendingReads: true,
-  });
+  optionNames('createRaft', options, { ...coreOptionNames, preVote: true, checkQuorum: true });
   return new Raft(new RaftState(checkOptions(options)));
 }
 

@@ -61,7 +61,7 @@ type PgPool = Parameters<typeof pgDatabase>[0] & { end(): Promise<void> };
 type MysqlPool = Parameters<typeof mysqlDatabase>[0] & { end(): Promise<void> };
 
 async function connect(url: string): Promise<Connected> {
-  const protocol = URL.canParse(url) ? new URL(url).protocol : '';
+  const protocol = URL.parse(url)?.protocol ?? '';
   if (/^(?:postgres|mysql|mariadb)/i.test(url)) checkAddress('--url', url);
   // A log keeps one connection for its lock.
   const connections = 6;

@@ -27,7 +27,12 @@ export {
 } from './core/quorum.js';
 export { EffectBuffer, type EffectBufferOptions } from './core/effect-buffer.js';
 export { ForwardFilter } from './core/forward-filter.js';
-export { checkCoreOptions, type CheckedCoreOptions, type CoreOptions } from './core/core-options.js';
+export {
+  checkCoreOptions,
+  type CheckedCoreOptions,
+  coreOptionNames,
+  type CoreOptions,
+} from './core/core-options.js';
 export { type CommandRefusal, type Commands, offer, overLimit, splitBySize } from './core/forwarding.js';
 export { checkLimits, type CoreLimits } from './core/limits.js';
 export { ProposalsInDoubt } from './core/proposals-in-doubt.js';

@@ -30,7 +30,7 @@ const MAX_SESSIONS = 100_000;
 /** The most commands of a session whose results the client has not acknowledged. */
 export const SESSION_WINDOW = 1_024;
 const SWEEP_EVERY_MS = 10_000;
-/** Version 1 has no `aheadMs`. It is written while that is zero, so that nodes of the first release can read it. */
+/** Version 1 has no `aheadMs`. It is written while that is zero. */
 const VERSION = 2;
 const MAX_HEADER_BYTES = 1_073_741_824;
 

@@ -8,6 +8,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import type { CallOptions, Session } from './replicated-log.js';
+import { CALL_OPTIONS } from './core/call-options.js';
 import { type Command } from './core/commands.js';
 import { ReplicatedLogError, type ReplicatedLogErrorCode } from './errors.js';
 import { type Outcome, SESSION_WINDOW } from './session-machine.js';
@@ -62,7 +63,7 @@ export class LogSession<R> implements Session<R> {
   }
 
   async propose(given: Uint8Array, options: CallOptions = {}): Promise<R> {
-    optionNames('Session.propose', options, { timeoutMs: true, signal: true });
+    optionNames('Session.propose', options, CALL_OPTIONS);
     this.#host.check(given);
     // A copy, because the command waits for its turn and may be repeated.
     const data = Buffer.from(given);

@@ -30,7 +30,7 @@ function greet(one: ReturnType<typeof member>, other: ReturnType<typeof member>)
 }
 
 describe('the name of a cluster', () => {
-  it('is not stored while a member may run an earlier release', () => {
+  it('is not stored until every member has greeted', () => {
     const [a, b, c] = [member('a', false), member('b', false), member('c', false)];
     greet(a, b);
     a.lead('x');

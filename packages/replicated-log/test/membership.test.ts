@@ -57,9 +57,9 @@ describe('planning a change of membership', () => {
     ['no voter', { voters: [], learners: [] }, 'no voter'],
     ['a voter twice', { voters: ['a', 'a'], learners: [] }, 'twice'],
     ['a voter that is a learner', { voters: ['a'], learners: ['a'] }, 'a voter and a learner'],
-    ['a witness that is no voter', { voters: ['a'], learners: [], witnesses: ['b'] }, 'is no voter'],
+    ['a witness that is not a voter', { voters: ['a'], learners: [], witnesses: ['b'] }, 'is not a voter'],
     ['nobody who could lead', { voters: ['a'], learners: [], witnesses: ['a'] }, 'none could lead'],
-    ['an id with a control character', { voters: ['a\n'], learners: [] }, 'no node id'],
+    ['an id with a control character', { voters: ['a\n'], learners: [] }, 'not a node id'],
     [
       'an outgoing half that is not the present one',
       { voters: ['a'], outgoing: ['x'], learners: [] },

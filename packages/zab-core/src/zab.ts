@@ -7,7 +7,13 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import { appliedSnapshot, isConfiguration, type LogStatus, toMembership } from '@quorate/replicated-log/core';
+import {
+  appliedSnapshot,
+  coreOptionNames,
+  isConfiguration,
+  type LogStatus,
+  toMembership,
+} from '@quorate/replicated-log/core';
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { commit, onAck, onCommit, onProposal, propose, send } from './core/broadcast.js';
@@ -61,25 +67,7 @@ export type ZabCore = ConsensusCore<ZabMessage, ZabStatus>;
  * 2011), with the election and the synchronisation of ZooKeeper.
  */
 export function createZab(options: ZabOptions): ZabCore {
-  optionNames('createZab', options, {
-    id: true,
-    electionTicks: true,
-    membership: true,
-    recovered: true,
-    seed: true,
-    heartbeatTicks: true,
-    leaseDriftBound: true,
-    forwardProposals: true,
-    maxBytesPerMessage: true,
-    maxInflightMessages: true,
-    maxInflightBytes: true,
-    maxUncommittedBytes: true,
-    maxCommandBytes: true,
-    maxApplyingBytes: true,
-    maxPendingReads: true,
-    weights: true,
-    groups: true,
-  });
+  optionNames('createZab', options, { ...coreOptionNames, weights: true, groups: true });
   return new Zab(new ZabState(checkOptions(options)));
 }
 

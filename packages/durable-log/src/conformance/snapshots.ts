@@ -56,7 +56,7 @@ export const snapshotChecks: readonly Check[] = [
     { what: 'that is longer than the log', of: meta(9, 2) },
     { what: 'of another term than the entry at its index', of: meta(3, 2) },
   ].map(({ what, of }): Check => ({
-    name: `discards the log for a snapshot ${what}, keeps the state, and goes on after it`,
+    name: `discards the log for a snapshot ${what}, keeps the state, and continues after it`,
     async run(context) {
       const log = await context.loaded();
       await log.write({ state: bytes('vote'), entries: entries(1, 5) }, { sync: true });

@@ -126,7 +126,7 @@ export const checks: readonly Check[] = [
       for (const id of ['a', 'b', 'c']) cluster.crash(id);
       for (const id of ['a', 'b', 'c']) cluster.start(id);
       cluster.elected();
-      assert.ok(cluster.put('a') > index, 'the log goes on behind what was acknowledged');
+      assert.ok(cluster.put('a') > index, 'the log continues after what was acknowledged');
       cluster.until('all nodes have applied everything', () => caughtUp(cluster));
     },
   },
@@ -171,7 +171,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'refuses memberships that cannot be, and a second change while one is under way',
+    name: 'refuses invalid memberships, and a second change while one is in progress',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const leader = cluster.elected();
@@ -187,7 +187,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'refuses a voter that does not exist while another one is down, and goes on',
+    name: 'refuses a voter that does not exist while another one is down, and continues',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const leader = cluster.elected();
@@ -202,7 +202,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'does not stand still in silence after it has lost its disk',
+    name: 'does not stall silently after it has lost its disk',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const leader = cluster.elected();
@@ -235,7 +235,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'hands leadership to the voter that is nearest to it where nobody is named',
+    name: 'hands leadership to the voter that is nearest to it if none is named',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const leader = cluster.elected();
@@ -248,7 +248,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'goes on leading where the successor is down, however often it is asked to hand over',
+    name: 'keeps leading if the successor is down, however often it is asked to hand over',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const leader = cluster.elected();
@@ -274,7 +274,7 @@ export const checks: readonly Check[] = [
     },
   },
   {
-    name: 'settles what was under way as soon as the next leader has committed anything',
+    name: 'settles what was in flight as soon as the next leader has committed anything',
     run(make, codec, seed) {
       const cluster = new CoreCluster(make, codec, THREE, seed);
       const old = cluster.elected();

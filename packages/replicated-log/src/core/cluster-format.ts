@@ -36,11 +36,11 @@ export interface Greeting extends Identity {
   readonly mark: Mark;
   /** The receiver's mark, if the sender knows it as a member of its cluster. */
   readonly remembered: Mark | undefined;
-  /** Set if the sender's committed membership does not have the receiver. Release 1.0.0 never sets it. */
+  /** Set if the sender's committed membership does not have the receiver. */
   readonly isUnlisted?: true;
 }
 
-/** The record of a new storage, and of one that an earlier release wrote. */
+/** The record of a new storage, and of one that has stored no record. */
 export const NO_RECORD: ClusterRecord = { names: [], isSettled: false, isLost: false, marks: new Map() };
 
 /** Begins the name of a cluster that `recoverLog` made. */
@@ -51,7 +51,7 @@ const VERSION = 1;
 const UNLISTED = 1;
 const MAX_ITEMS = 65_536;
 
-/** Whether the member knows nothing of a cluster yet. Such a record is not stored, so that earlier releases can read the state. */
+/** Whether the member knows nothing of a cluster yet. Such a record is not stored. */
 export function isBlank({ names, isLost }: Identity): boolean {
   return names.length === 0 && !isLost;
 }

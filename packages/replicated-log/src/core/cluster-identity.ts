@@ -27,7 +27,7 @@ import type { ConsensusCore, CoreStatus, Membership } from '../contract.js';
 import { type ClusterRecord, type Greeting, type Identity, type Mark, RECOVERED } from './cluster-format.js';
 import { majority } from './quorum.js';
 
-/** A peer with its latest greeting, one of another cluster, or one of a release that does not greet. */
+/** A peer with its latest greeting, one of another cluster, or one that took no greeting because its node does not run. */
 type Peer = Greeting | 'foreign' | 'unchecked';
 
 /** The rule of a core for its elections. */
@@ -258,10 +258,7 @@ export class ClusterIdentity {
     return !this.#canElect(leader.leads, (voter) => !vouches(voter));
   }
 
-  /**
-   * Earlier releases cannot open a storage with a name. So a cluster with data waits until every member has greeted, and
-   * an upgrade can be taken back until then. A new cluster does not wait for members that are absent.
-   */
+  /** A cluster with data takes a name only once every member has greeted. A new cluster does not wait for absent members. */
   #readsRecords(peer: NodeId): boolean {
     const known = this.peers.get(peer);
     return known === undefined ? this.#isNew : known !== 'unchecked';

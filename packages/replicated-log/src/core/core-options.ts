@@ -54,6 +54,25 @@ export interface CoreOptions extends CoreLimits {
   readonly forwardProposals?: boolean;
 }
 
+/** The names of the options that all cores share. A core adds its own, and passes them to `optionNames`. */
+export const coreOptionNames: { readonly [Name in keyof Required<CoreOptions>]: true } = {
+  id: true,
+  membership: true,
+  recovered: true,
+  seed: true,
+  electionTicks: true,
+  heartbeatTicks: true,
+  leaseDriftBound: true,
+  forwardProposals: true,
+  maxBytesPerMessage: true,
+  maxInflightMessages: true,
+  maxInflightBytes: true,
+  maxUncommittedBytes: true,
+  maxCommandBytes: true,
+  maxApplyingBytes: true,
+  maxPendingReads: true,
+};
+
 /** Core options with their defaults, checked. */
 export type CheckedCoreOptions = Required<Omit<CoreOptions, 'recovered' | 'leaseDriftBound'>> &
   Pick<CoreOptions, 'recovered' | 'leaseDriftBound'>;

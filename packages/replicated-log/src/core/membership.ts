@@ -38,7 +38,7 @@ export function membershipFault(membership: Membership): string | undefined {
   for (const [name, list] of Object.entries({ voters, outgoing, learners, witnesses })) {
     if (new Set(list).size !== list.length) return `${name} names a node twice`;
     const bad = list.find((id) => !isIdentifier(id));
-    if (bad !== undefined) return `${name} holds ${JSON.stringify(bad)}, which is no node id`;
+    if (bad !== undefined) return `${name} holds ${JSON.stringify(bad)}, which is not a node id`;
     if (list.length > MAX_MEMBERS)
       return `${name} has ${String(list.length)} nodes; ${String(MAX_MEMBERS)} is the most`;
   }
@@ -46,7 +46,7 @@ export function membershipFault(membership: Membership): string | undefined {
   const both = learners.find((id) => voters.includes(id));
   if (both !== undefined) return `${both} is a voter and a learner`;
   const stray = witnesses.find((id) => !voters.includes(id) && !outgoing.includes(id));
-  if (stray !== undefined) return `the witness ${stray} is no voter`;
+  if (stray !== undefined) return `the witness ${stray} is not a voter`;
   if (voters.every((id) => witnesses.includes(id))) return 'every voter is a witness, so none could lead';
   return undefined;
 }

@@ -38,7 +38,7 @@ export function createCodec<M extends { readonly type: string }>(
   format: WireFormat<M>,
   options: CodecOptions,
 ): MessageCodec<M> {
-  optionNames('the codec', options, { group: true, maxItems: true });
+  optionNames('options', options, { group: true, maxItems: true });
   const group = identifierOption('group', options.group);
   const maxItems = integerOption('maxItems', options.maxItems ?? 65_536, { min: 1 });
   const { protocol, name, types } = format;

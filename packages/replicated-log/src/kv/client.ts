@@ -1,5 +1,6 @@
 import type { CallOptions, ReadLevel, ReplicatedLog, Session } from '@quorate/replicated-log';
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { CALL_OPTIONS } from '../core/call-options.js';
 import {
   encodeKvCommand,
   encodeKvTransaction,
@@ -50,6 +51,13 @@ export interface KvClient {
   list(prefix: string, options?: KvListOptions): Promise<KvAnswer>;
 }
 
+const DELETE = { ...CALL_OPTIONS, ifVersion: true } as const;
+const PUT = { ...DELETE, ttlMs: true } as const;
+const GET = { ...CALL_OPTIONS, level: true } as const;
+const LIST = { ...GET, after: true, limit: true } as const;
+const STEP = { type: true, key: true, ifVersion: true } as const;
+const PUT_STEP = { ...STEP, value: true, ttlMs: true } as const;
+
 /** A client of the key-value store behind `log`, whose state machine is a `KvMachine`. */
 export function createKvClient(
   log: ReplicatedLog<KvResult, KvQuery, KvAnswer>,
@@ -59,7 +67,7 @@ export function createKvClient(
     (session ?? log).propose(encodeKvCommand(command), callOf(options));
   return {
     async put(key, value, options = {}) {
-      optionNames('KvClient.put', options, { ttlMs: true, timeoutMs: true, signal: true, ifVersion: true });
+      optionNames('KvClient.put', options, PUT);
       const bytes = typeof value === 'string' ? Buffer.from(value) : value;
       const ttl =
         options.ttlMs === undefined ? {} : { ttlMs: integerOption('ttlMs', options.ttlMs, { min: 1 }) };
@@ -69,23 +77,17 @@ export function createKvClient(
       );
     },
     async delete(key, options = {}) {
-      optionNames('KvClient.delete', options, { timeoutMs: true, signal: true, ifVersion: true });
+      optionNames('KvClient.delete', options, DELETE);
       return write({ type: 'delete', key: checkKey(key), ...conditionOf(options) }, options);
     },
     async get(key, options = {}) {
-      optionNames('KvClient.get', options, { level: true, timeoutMs: true, signal: true });
+      optionNames('KvClient.get', options, GET);
       const { level = 'linearizable' } = options;
       const [found] = await log.read({ type: 'get', key: checkKey(key) }, level, callOf(options));
       return found?.[1];
     },
     async list(prefix, options = {}) {
-      optionNames('KvClient.list', options, {
-        after: true,
-        limit: true,
-        level: true,
-        timeoutMs: true,
-        signal: true,
-      });
+      optionNames('KvClient.list', options, LIST);
       const { level = 'linearizable', after } = options;
       const limit = integerOption('limit', options.limit ?? 1_000, { min: 1 });
       return log.read(
@@ -100,12 +102,12 @@ export function createKvClient(
 /**
  * The command for several steps that take effect together, or not at all if a condition fails: pass it to `propose`. The
  * `version` of the result is that of all written keys or, if it was not applied, the number of the failed step, from 0.
- *
- * A node of a release without transactions stops at such a command. Update every member first.
  */
 export function kvTransaction(steps: readonly KvStep[]): Uint8Array {
   if (steps.length === 0) throw new InvalidOptionError('steps', steps, 'at least one step');
   for (const step of steps) {
+    if (step.type === 'put') optionNames('step', step, PUT_STEP);
+    else optionNames('step', step, STEP);
     checkKey(step.key);
     conditionOf(step);
     if (step.type === 'put' && step.ttlMs !== undefined) integerOption('ttlMs', step.ttlMs, { min: 1 });
@@ -123,7 +125,7 @@ function conditionOf({ ifVersion }: KvCondition): KvCondition {
 
 function checkKey(key: string): string {
   const wanted = `a string of at most ${String(MAX_KEY_BYTES)} bytes of UTF-8 without lone surrogates`;
-  if (typeof key !== 'string' || /\p{Cs}/u.test(key) || Buffer.byteLength(key) > MAX_KEY_BYTES) {
+  if (typeof key !== 'string' || !key.isWellFormed() || Buffer.byteLength(key) > MAX_KEY_BYTES) {
     throw new InvalidOptionError('key', key, wanted);
   }
   return key;

@@ -3,6 +3,7 @@ import { type Health, InvalidOptionError, numberOption, optionNames, randomId } 
 import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
+import { CALL_OPTIONS } from '../core/call-options.js';
 import { ClusterClock } from './cluster-clock.js';
 import { ClusterGuard } from './cluster-guard.js';
 import { decodeCommand, encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
@@ -229,7 +230,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
-    optionNames('ReplicatedLog.propose', options, { timeoutMs: true, signal: true });
+    optionNames('ReplicatedLog.propose', options, CALL_OPTIONS);
     this.#machine.check(data);
     const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
     if (outcome.kind === 'result') return outcome.result;
@@ -237,7 +238,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async read(query: Q, level: ReadLevel, options: CallOptions = {}): Promise<A> {
-    optionNames('ReplicatedLog.read', options, { timeoutMs: true, signal: true });
+    optionNames('ReplicatedLog.read', options, CALL_OPTIONS);
     if (level === 'stale') this.#assertRunning();
     else {
       const id = this.#nextId();
@@ -247,7 +248,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async openSession(options: SessionOptions = {}): Promise<Session<R>> {
-    optionNames('ReplicatedLog.openSession', options, { ttlMs: true, timeoutMs: true, signal: true });
+    optionNames('ReplicatedLog.openSession', options, { ...CALL_OPTIONS, ttlMs: true });
     if (!this.#hasSessions) {
       throw new InvalidOptionError('stateMachine.results', undefined, 'given, for sessions to be of use');
     }
@@ -270,7 +271,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
-    optionNames('ReplicatedLog.changeMembership', options, { timeoutMs: true, signal: true });
+    optionNames('ReplicatedLog.changeMembership', options, CALL_OPTIONS);
     const host: ChangeHost = {
       ...this.#options,
       guard: this.#guard,
@@ -293,14 +294,13 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async transferLeadership(to: NodeId, options: CallOptions = {}): Promise<void> {
-    optionNames('ReplicatedLog.transferLeadership', options, { timeoutMs: true, signal: true });
+    optionNames('ReplicatedLog.transferLeadership', options, CALL_OPTIONS);
     this.#assertRunning();
     return this.#handOver.to(to, options.timeoutMs ?? this.#options.timeoutMs, options.signal);
   }
 
   status(): Readonly<S> & NodeStatus {
-    // Some callers ask before each write, and on Node 20 a spread of these takes eight times as long.
-    return Object.assign({}, this.#core.status(), this.#guard.status, { troubles: this.#troubles.all });
+    return { ...this.#core.status(), ...this.#guard.status, troubles: this.#troubles.all };
   }
 
   health(): Health {
@@ -316,7 +316,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     return this.#replica.snapshot();
   }
 
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
     optionNames('ReplicatedLog.close', options, { drainMs: true });
     return (this.#closing ??= this.#close(drainOption(options.drainMs)));
   }

@@ -22,8 +22,8 @@ const BATCH_BYTES = 1_048_576;
  * Entries that were never acknowledged become part of the log.
  *
  * **What you promise:** no other member of the old cluster runs again, or there are two clusters that both take writes.
- * The new one has an identity of its own, which members of release 2d89271 do not check: give it another `group` too, and
- * let new nodes with new ids and empty storages join.
+ * The new one has an identity of its own. Give it another `group` too, and let
+ * new nodes with new ids and empty storages join.
  */
 export async function recoverLog(from: LogStorage, to: LogStorage, id: NodeId): Promise<Recovery> {
   try {

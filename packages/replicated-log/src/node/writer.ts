@@ -1,5 +1,5 @@
 import type { LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import { type Deferred, deferred } from '@quorate/runtime';
+import type { Deferred } from '@quorate/runtime';
 import type { Effects } from '../contract.js';
 
 /** Receives the progress of a {@link Writer}. */
@@ -18,7 +18,7 @@ interface Job<M> {
   readonly effects: Effects<M>;
   done: boolean;
   after?: () => void;
-  written?: Deferred<void>;
+  written?: PromiseWithResolvers<void>;
 }
 
 /**
@@ -34,7 +34,7 @@ export class Writer<M> {
   #waiting: Effects<M>[] = [];
   #installing = false;
   #failed = false;
-  #idle: Deferred<void> | undefined;
+  #idle: PromiseWithResolvers<void> | undefined;
 
   constructor(storage: Pick<LogStorage, 'write'>, host: WriterHost<M>) {
     this.#storage = storage;
@@ -64,12 +64,12 @@ export class Writer<M> {
   written(): Promise<void> {
     if (this.#failed) return new Promise(() => undefined);
     const last = this.#underWay.at(-1);
-    return last === undefined ? Promise.resolve() : (last.written ??= deferred()).promise;
+    return last === undefined ? Promise.resolve() : (last.written ??= Promise.withResolvers()).promise;
   }
 
   /** Resolves when no write is under way. */
   async idle(): Promise<void> {
-    while (this.#underWay.length > 0 && !this.#failed) await (this.#idle = deferred()).promise;
+    while (this.#underWay.length > 0 && !this.#failed) await (this.#idle = Promise.withResolvers()).promise;
   }
 
   #begin(effects: Effects<M>): void {

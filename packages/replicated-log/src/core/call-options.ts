@@ -1,0 +1,2 @@
+/** The names of `CallOptions`. */
+export const CALL_OPTIONS = { timeoutMs: true, signal: true } as const;
