@@ -1,4 +1,4 @@
-import { integerOption, optionNames } from '@quorate/runtime';
+import { integerOption } from '@quorate/runtime';
 import type { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -14,6 +14,7 @@ import {
 import {
   changeMembers,
   mix32,
+  placementOptionNames,
   readSnapshot,
   resolveNodes,
   resolveOptions,
@@ -112,7 +113,7 @@ export class Anchor extends TokenPlacement {
  * nodes than `capacity` throw `PLACEMENT_TOO_LARGE`, now and later.
  */
 export function createAnchor(nodes: Iterable<string | NodeSpec> = [], options: AnchorOptions = {}): Anchor {
-  optionNames('createAnchor', options, { capacity: true, hash: true, seed: true, epoch: true });
+  placementOptionNames('createAnchor', options, { capacity: true, hash: true, seed: true, epoch: true });
   const members = resolveNodes(nodes, 'equal');
   const capacity = integerOption(
     'capacity',

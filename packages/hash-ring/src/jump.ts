@@ -11,12 +11,12 @@ import {
 import {
   changeMembers,
   mix32,
+  placementOptionNames,
   readSnapshot,
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
 import type { ByteWriter } from '@quorate/runtime/bytes';
-import { optionNames } from '@quorate/runtime';
 
 /** Options of {@link createJump}. */
 export type JumpOptions = PlacementOptions;
@@ -128,7 +128,7 @@ export class Jump extends TokenPlacement {
 
 /** Jump consistent hash over these nodes, which get their buckets by ascending id. Refuses weights other than 1. */
 export function createJump(nodes: Iterable<string | NodeSpec> = [], options: JumpOptions = {}): Jump {
-  optionNames('createJump', options, { hash: true, seed: true, epoch: true });
+  placementOptionNames('createJump', options, { hash: true, seed: true, epoch: true });
   const members = resolveNodes(nodes, 'equal');
   return new Jump({ ...resolveOptions(options), nodes: members }, members);
 }

@@ -1,4 +1,4 @@
-import { choiceOption, optionNames } from '@quorate/runtime';
+import { choiceOption } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -17,6 +17,7 @@ import {
   buildPoints,
   changeMembers,
   md5Words,
+  placementOptionNames,
   pointEnds,
   type Points,
   readSnapshot,
@@ -118,7 +119,7 @@ export class Ketama extends TokenPlacement implements RangedPlacement {
  * `10.0.1.1:11211`, and `weight` its memory, in any unit.
  */
 export function createKetama(nodes: Iterable<string | NodeSpec> = [], options: KetamaOptions = {}): Ketama {
-  optionNames('createKetama', options, { client: true, epoch: true });
+  placementOptionNames('createKetama', options, { client: true, epoch: true });
   const { epoch } = resolveOptions(options);
   const client = choiceOption('client', options.client ?? 'libketama', CLIENTS);
   return new Ketama({ nodes: resolveNodes(nodes, 'any'), hash: md5, seed: 0, epoch }, client);

@@ -1,4 +1,4 @@
-import { InvalidOptionError, integerOption, optionNames } from '@quorate/runtime';
+import { InvalidOptionError, integerOption } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
   type DecodeOptions,
@@ -16,6 +16,7 @@ import {
 import {
   changeMembers,
   mix32,
+  placementOptionNames,
   readSnapshot,
   resolveNodes,
   resolveOptions,
@@ -111,7 +112,7 @@ export class Maglev extends TokenPlacement implements RangedPlacement {
 
 /** Maglev hashing over these nodes. */
 export function createMaglev(nodes: Iterable<string | NodeSpec> = [], options: MaglevOptions = {}): Maglev {
-  optionNames('createMaglev', options, { tableSize: true, hash: true, seed: true, epoch: true });
+  placementOptionNames('createMaglev', options, { tableSize: true, hash: true, seed: true, epoch: true });
   return new Maglev(
     { ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') },
     options.tableSize ?? DEFAULT_TABLE_SIZE,

@@ -1,4 +1,4 @@
-import { integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import { integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
@@ -10,7 +10,7 @@ import {
   TokenPlacement,
   TOKENS,
 } from '@quorate/hash-ring';
-import { mix32, readSnapshot } from '@quorate/hash-ring/internal';
+import { mix32, placementOptionNames, readSnapshot } from '@quorate/hash-ring/internal';
 
 /** Options of {@link createPartitioned}. */
 export interface PartitionedOptions {
@@ -108,7 +108,7 @@ export class Partitioned extends TokenPlacement implements RangedPlacement {
 
 /** Cuts the tokens into partitions and places them by `inner`, whose own ranges, if any, are not used. */
 export function createPartitioned(inner: Placement, options: PartitionedOptions = {}): Partitioned {
-  optionNames('createPartitioned', options, { partitions: true, loadFactor: true });
+  placementOptionNames('createPartitioned', options, { partitions: true, loadFactor: true });
   const partitions = integerOption('partitions', options.partitions ?? DEFAULT_PARTITIONS, {
     min: 1,
     max: MAX_PARTITIONS,

@@ -12,11 +12,11 @@ import {
 import {
   changeMembers,
   mix32,
+  placementOptionNames,
   readSnapshot,
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
-import { optionNames } from '@quorate/runtime';
 
 /** Options of {@link createRendezvous}. */
 export type RendezvousOptions = PlacementOptions;
@@ -90,7 +90,7 @@ export function createRendezvous(
   nodes: Iterable<string | NodeSpec> = [],
   options: RendezvousOptions = {},
 ): Rendezvous {
-  optionNames('createRendezvous', options, { hash: true, seed: true, epoch: true });
+  placementOptionNames('createRendezvous', options, { hash: true, seed: true, epoch: true });
   return new Rendezvous({ ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') });
 }
 

@@ -1,4 +1,4 @@
-import { integerOption, optionNames } from '@quorate/runtime';
+import { integerOption } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import { type PlacementOptions, resolveOptions, TokenPlacement } from './core/token-placement.js';
 import type { HashFunction } from './core/hash-function.js';
@@ -16,6 +16,7 @@ import {
 import { type DecodeOptions, type PlacementState, readSnapshot } from './core/snapshot.js';
 import { PlacementTooLargeError } from './errors.js';
 import type { Key, NodeSpec, PlacementChange, PlacementNode, RangedPlacement } from './placement.js';
+import { placementOptionNames } from './core/option-names.js';
 
 /** Options of {@link createRing}. */
 export interface RingOptions extends PlacementOptions {
@@ -140,7 +141,7 @@ export class Ring extends TokenPlacement implements RangedPlacement {
  * `PLACEMENT_TOO_LARGE`, before anything is allocated, for more than 4 million points.
  */
 export function createRing(nodes: Iterable<string | NodeSpec> = [], options: RingOptions = {}): Ring {
-  optionNames('createRing', options, { pointsPerWeight: true, hash: true, seed: true, epoch: true });
+  placementOptionNames('createRing', options, { pointsPerWeight: true, hash: true, seed: true, epoch: true });
   const pointsPerWeight = integerOption(
     'pointsPerWeight',
     options.pointsPerWeight ?? DEFAULT_POINTS_PER_WEIGHT,

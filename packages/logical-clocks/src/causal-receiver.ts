@@ -1,4 +1,4 @@
-import { abortable, deferred, functionOption, optionNames } from '@quorate/runtime';
+import { abortable, functionOption, optionNames } from '@quorate/runtime';
 import { type CausalInbox, type CausalInboxOptions, createCausalInbox } from './core/causal-inbox.js';
 import type { MissingEvents } from './core/dot.js';
 import type { CausalEvent } from './core/causal-event.js';
@@ -90,7 +90,7 @@ class Receiver<T> implements CausalReceiver<T> {
 
   /** Waits until the buffer may have room again. A call that aborts is removed. */
   async #room(signal: AbortSignal | undefined): Promise<void> {
-    const room = deferred();
+    const room = Promise.withResolvers<void>();
     this.#waiters.add(room.resolve);
     try {
       await abortable(room.promise, signal);

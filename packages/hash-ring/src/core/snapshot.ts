@@ -1,4 +1,4 @@
-import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
 import { isBytes, isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { PlacementNode } from '../placement.js';
@@ -6,6 +6,7 @@ import { compareIds, isWeight } from './members.js';
 import type { HashFunction } from './hash-function.js';
 import { type HashName, hashOption } from './hash.js';
 import { xxh32 } from './xxh32.js';
+import { placementOptionNames } from './option-names.js';
 
 const VERSION = 1;
 const MAX_NAME_BYTES = 32;
@@ -61,7 +62,7 @@ export function readSnapshot<P>(
   options: DecodeOptions,
   readParameters: (reader: ByteReader, nodes: readonly PlacementNode[]) => P,
 ): { readonly state: PlacementState; readonly parameters: P } {
-  optionNames('decoding a placement', options, { hash: true });
+  placementOptionNames('options', options, { hash: true });
   if (!isBytes(bytes)) throw new InvalidOptionError('bytes', bytes, 'a Uint8Array');
   const end = bytes.length - CHECK_BYTES;
   const reader = new ByteReader(bytes.subarray(0, Math.max(0, end)));

@@ -25,6 +25,8 @@ export interface PlacementOptions {
   readonly epoch?: number;
 }
 
+const PICK_OPTIONS = { exclude: true, distinctZones: true, distinctRacks: true } as const;
+
 /** Checks the options that all strategies share. */
 export function resolveOptions(options: PlacementOptions): Omit<PlacementState, 'nodes'> {
   return {
@@ -83,7 +85,7 @@ export abstract class TokenPlacement implements Placement {
   }
 
   pickToken(token: number, n: number, options?: PickOptions): string[] {
-    optionNames('Placement.pick', options ?? {}, { exclude: true, distinctZones: true, distinctRacks: true });
+    if (options !== undefined) optionNames('Placement.pick', options, PICK_OPTIONS);
     if (token >>> 0 !== token) {
       throw new InvalidOptionError('token', token, 'an unsigned integer of 32 bits');
     }

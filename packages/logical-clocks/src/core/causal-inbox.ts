@@ -217,7 +217,11 @@ export function createCausalOutbox<T>(options: {
   /** The inbox of this node. */
   readonly inbox: CausalInbox<T>;
 }): CausalOutbox<T> {
-  const { clock, inbox } = options;
+  const { clock, inbox } = optionNames('createCausalOutbox', options, {
+    node: true,
+    clock: true,
+    inbox: true,
+  });
   const node = nodeOption('node', options.node);
   return {
     emit(payload) {

@@ -1,4 +1,4 @@
-import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { CounterExhaustedError } from '../errors.js';
 import type { Dot } from './dot.js';
@@ -168,6 +168,7 @@ export class DottedVersionVectorSet<T> {
       readonly maxValueBytes?: number;
     } = {},
   ): DottedVersionVectorSet<T> {
+    optionNames('DottedVersionVectorSet.decode', options, { maxValueBytes: true });
     const maxValueBytes = integerOption('maxValueBytes', options.maxValueBytes ?? 2 ** 24);
     const reader = new ByteReader(bytes);
     readHeader(reader, 'dvvs');
