@@ -42,6 +42,15 @@ export interface DiskOptions {
   readonly names?: 'any' | 'ordered';
 }
 
+/** The names of {@link DiskOptions}. */
+export const DISK_OPTIONS = {
+  minDelayMs: true,
+  maxDelayMs: true,
+  capacityBytes: true,
+  sectorBytes: true,
+  names: true,
+} as const;
+
 /** Temporary faults of a disk. */
 export interface DiskFaults {
   /** Share of calls that fail with `EIO` and change nothing, from 0 to 1. */
@@ -367,14 +376,7 @@ export interface StandaloneDisk {
  * of storage that need no nodes, network or time.
  */
 export function createSimDisk(options: DiskOptions & { readonly seed: number }): StandaloneDisk {
-  optionNames('createSimDisk', options, {
-    minDelayMs: true,
-    maxDelayMs: true,
-    capacityBytes: true,
-    sectorBytes: true,
-    names: true,
-    seed: true,
-  });
+  optionNames('createSimDisk', options, { ...DISK_OPTIONS, seed: true });
   const random = seededRandom(options.seed);
   let owner: Owner = { alive: false, paused: false, held: [] };
   const disk = new SimDisk(

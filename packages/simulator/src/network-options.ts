@@ -47,6 +47,16 @@ export function checkFaults(faults: NetworkFaults): NetworkFaults {
   return faults;
 }
 
+/** The names of {@link NetworkFaults}. */
+export const NETWORK_FAULTS = {
+  minDelayMs: true,
+  maxDelayMs: true,
+  delayShape: true,
+  straggle: true,
+  loss: true,
+  duplicate: true,
+} as const;
+
 /** If only one end of the range of delays is given, the other one adapts. */
 export function withRange(base: NetworkFaults, faults: Partial<NetworkFaults>): Partial<NetworkFaults> {
   const { minDelayMs, maxDelayMs } = faults;

@@ -32,6 +32,7 @@ import { Lane, type Medium, SimLink } from './link.js';
 import {
   checkFaults,
   type FrameScope,
+  NETWORK_FAULTS,
   type NetworkFaults,
   type NetworkOptions,
   withRange,
@@ -177,12 +178,14 @@ export class Network implements SimNetwork, Medium {
   }
 
   configure(faults: Partial<NetworkFaults>): void {
+    optionNames('faults', faults, NETWORK_FAULTS);
     this.#configured = checkFaults({ ...this.#configured, ...faults });
     this.#merge();
   }
 
   disturb(faults: Partial<NetworkFaults>, scope: FrameScope = {}): Unsubscribe {
-    optionNames('SimNetwork.disturb', scope, { from: true, to: true, channel: true });
+    optionNames('faults', faults, NETWORK_FAULTS);
+    optionNames('scope', scope, { from: true, to: true, channel: true });
     checkFaults({ ...this.#configured, ...withRange(this.#configured, faults) });
     if (scope.channel !== undefined) this.readsChannels = true;
     const one = { faults, scope };

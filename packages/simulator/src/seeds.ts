@@ -49,7 +49,9 @@ export async function runSeed(
   seed: number,
   options: RunOptions = {},
 ): Promise<RunReport> {
-  optionNames('runSeed', options, { onlyFaults: true, onFailure: true });
+  // The result of `shrink` may stand for its `onlyFaults`.
+  if (!Object.hasOwn(options, 'report'))
+    optionNames('runSeed', options, { onlyFaults: true, onFailure: true });
   const { onlyFaults, onFailure } = options;
   const simulation = new Simulation({
     ...scenario.options,

@@ -1,13 +1,13 @@
 import { asError, describeError, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import { Scheduler } from './core/scheduler.js';
-import type { DiskOptions } from './disk.js';
+import { DISK_OPTIONS, type DiskOptions } from './disk.js';
 import { SimulationStateError, ViolationError } from './errors.js';
 import type { CheckLimits } from './core/linearizability.js';
 import type { Model } from './core/sequential-model.js';
 import { type Fault, FaultBook, type FaultRecord } from './faults.js';
 import { History } from './history.js';
 import { Network, type SimNetwork } from './network.js';
-import type { NetworkOptions } from './network-options.js';
+import { NETWORK_FAULTS, type NetworkOptions } from './network-options.js';
 import { type ClockOptions, SimNode, type SimProcess } from './node.js';
 
 /** Options of a {@link Simulation}. */
@@ -63,24 +63,13 @@ export class Simulation {
     this.#options = options;
     this.#scheduler = new Scheduler(this.seed, integerOption('traceTail', options.traceTail ?? 40));
     optionNames('clock', options.clock ?? {}, { maxSkewMs: true, maxDriftPpm: true });
-    optionNames('disk', options.disk ?? {}, {
-      minDelayMs: true,
-      maxDelayMs: true,
-      capacityBytes: true,
-      sectorBytes: true,
-      names: true,
-    });
+    optionNames('disk', options.disk ?? {}, DISK_OPTIONS);
     optionNames('network', options.network ?? {}, {
+      ...NETWORK_FAULTS,
       kind: true,
       sessionTimeoutMs: true,
       maxPayload: true,
       queueBytes: true,
-      minDelayMs: true,
-      maxDelayMs: true,
-      delayShape: true,
-      straggle: true,
-      loss: true,
-      duplicate: true,
     });
     this.#net = new Network(this.#scheduler, options.network ?? {});
     this.network = this.#net;

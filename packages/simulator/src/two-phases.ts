@@ -1,4 +1,4 @@
-import { describeError, numberOption } from '@quorate/runtime';
+import { describeError, numberOption, optionNames } from '@quorate/runtime';
 import type { Simulation } from './simulation.js';
 
 /** Options of {@link twoPhases}. */
@@ -22,7 +22,11 @@ export interface PhasesOptions {
  * `progress` rejects.
  */
 export async function twoPhases(simulation: Simulation, options: PhasesOptions): Promise<void> {
-  const { faultsMs, withinMs, progress } = options;
+  const { faultsMs, withinMs, progress } = optionNames('twoPhases', options, {
+    faultsMs: true,
+    withinMs: true,
+    progress: true,
+  });
   numberOption('withinMs', withinMs);
   await simulation.runFor(faultsMs);
   simulation.heal();

@@ -1,5 +1,5 @@
-import { readdir, stat } from 'node:fs/promises';
-import { join, relative, resolve } from 'node:path';
+import { glob, stat } from 'node:fs/promises';
+import { basename, join, relative, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Scenario } from '@quorate/simulator';
 import { UsageError } from './arguments.js';
@@ -10,8 +10,10 @@ export interface FoundScenario {
   readonly file: string;
 }
 
-const SCENARIO_FILE = /\.scenario\.(?:[cm]?js|m?ts)$/;
+const SCENARIO_FILES = '**/*.scenario.{js,cjs,mjs,ts,mts}';
 const SKIPPED = new Set(['node_modules', 'dist', 'coverage']);
+/** A list of patterns would exclude nothing below a folder whose path has brackets. */
+const exclude = (path: string): boolean => SKIPPED.has(basename(path));
 
 /** Finds the scenarios in the given files and folders, or in all below the working directory. */
 export async function findScenarios(paths: readonly string[]): Promise<FoundScenario[]> {
@@ -20,8 +22,9 @@ export async function findScenarios(paths: readonly string[]): Promise<FoundScen
     const kind = await stat(path).catch(() => {
       throw new UsageError(`there is no file or folder ${JSON.stringify(path)}`);
     });
-    if (kind.isDirectory()) await walk(path, files);
-    else files.push(path);
+    if (kind.isDirectory()) {
+      for await (const file of glob(SCENARIO_FILES, { cwd: path, exclude })) files.push(join(path, file));
+    } else files.push(path);
   }
   const found = new Map<string, FoundScenario>();
   for (const file of [...new Set(files.map((one) => relative('', resolve(one))))].sort()) {
@@ -52,13 +55,4 @@ export async function loadScenarios(file: string): Promise<readonly Scenario[]> 
     }
   }
   return scenarios as readonly Scenario[];
-}
-
-async function walk(folder: string, files: string[]): Promise<void> {
-  for (const entry of await readdir(folder, { withFileTypes: true })) {
-    const path = join(folder, entry.name);
-    if (entry.isDirectory()) {
-      if (!SKIPPED.has(entry.name) && !entry.name.startsWith('.')) await walk(path, files);
-    } else if (SCENARIO_FILE.test(entry.name)) files.push(path);
-  }
 }

@@ -63,14 +63,10 @@ export function checkLinearizable<State, Input, Output>(
     states: limits.maxStates ?? 1_000_000,
     stop: limits.stop,
   });
-  const partitions = new Map<string, Operation<Input, Output>[]>();
-  for (const operation of history) {
-    if (operation.outcome === 'fail') continue;
-    const name = model.partition?.(operation.input) ?? '';
-    const members = partitions.get(name);
-    if (members === undefined) partitions.set(name, [operation]);
-    else members.push(operation);
-  }
+  const partitions = Map.groupBy(
+    history.filter(({ outcome }) => outcome !== 'fail'),
+    ({ input }) => model.partition?.(input) ?? '',
+  );
   let undecided: string | undefined;
   for (const [partition, operations] of partitions) {
     const { answer } = explain(model, operations, bounds());

@@ -1,5 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
-import { EventHeap } from './event-heap.js';
+import { popHeap, pushHeap } from '@quorate/runtime/internal';
 import { Trace } from './trace.js';
 
 /** A process that events belong to. A dead one gets no more events, a paused one gets them late. */
@@ -31,7 +31,7 @@ export class Scheduler {
   readonly random: () => number;
   nowMs = 0;
   steps = 0;
-  readonly #heap = new EventHeap<SimEvent>();
+  readonly #heap: SimEvent[] = [];
   #orders = 0;
 
   readonly #seed: number;
@@ -66,7 +66,7 @@ export class Scheduler {
   ): SimEvent {
     const at = this.nowMs + Math.max(0, delayMs);
     const event: SimEvent = { at, order: this.#orders++, owner, kind, who, detail, run, cancelled: false };
-    this.#heap.push(event);
+    pushHeap(this.#heap, event, isEarlier);
     return event;
   }
 
@@ -78,16 +78,16 @@ export class Scheduler {
       if (event.cancelled) continue;
       event.at = this.nowMs;
       event.order = this.#orders++;
-      this.#heap.push(event);
+      pushHeap(this.#heap, event, isEarlier);
     }
   }
 
   /** Runs the next event that is due by `until`. Returns false if there is none. */
   step(until: number): boolean {
     for (;;) {
-      const next = this.#heap.peek();
+      const next = this.#heap[0];
       if (next === undefined || next.at > until) return false;
-      this.#heap.pop();
+      popHeap(this.#heap, isEarlier);
       const { owner } = next;
       if (next.cancelled || owner?.alive === false) continue;
       if (owner?.paused === true) {
@@ -102,4 +102,9 @@ export class Scheduler {
       return true;
     }
   }
+}
+
+/** Orders events by time, and then as they were scheduled. */
+function isEarlier(a: SimEvent, b: SimEvent): boolean {
+  return a.at < b.at || (a.at === b.at && a.order < b.order);
 }
