@@ -1,6 +1,6 @@
 import { strict as assert } from 'node:assert';
 import type { Branch, Participant } from '@quorate/atomic-commit';
-import { retry, systemRuntime } from '@quorate/runtime';
+import { optionNames, retry, systemRuntime } from '@quorate/runtime';
 
 export { decisionConformance, type DecisionConformanceOptions } from './decisions/decision-conformance.js';
 
@@ -105,7 +105,12 @@ const checks: Readonly<Record<string, Check>> = {
 let count = 0;
 
 /** Registers the checks that every `Participant` must pass: one `it` for each, in a `describe`. */
-export function conformance<Tx>({ name, setup, runner }: ConformanceOptions<Tx>): void {
+export function conformance<Tx>(options: ConformanceOptions<Tx>): void {
+  const { name, setup, runner } = optionNames('conformance', options, {
+    name: true,
+    setup: true,
+    runner: true,
+  });
   runner.describe(`${name}: conformance of a participant`, () => {
     for (const [title, check] of Object.entries(checks)) {
       runner.it(title, async () => {
@@ -119,7 +124,7 @@ export function conformance<Tx>({ name, setup, runner }: ConformanceOptions<Tx>)
         await check(place, branch, id);
       });
     }
-    runner.it('rolls back what is under way when the signal aborts', async () => {
+    runner.it('rolls back what is in flight when the signal aborts', async () => {
       const { participant, add, read } = await setup();
       const before = await read();
       const controller = new AbortController();

@@ -9,7 +9,7 @@ import {
   type Participant,
   type TransactionManager,
 } from '@quorate/atomic-commit';
-import { errorCode, systemRuntime } from '@quorate/runtime';
+import { errorCode, optionNames, systemRuntime } from '@quorate/runtime';
 
 /** The decision log that {@link decisionConformance} checks. */
 export interface DecisionConformanceOptions {
@@ -142,7 +142,12 @@ const FAULTS: Readonly<Record<string, (backup: readonly Write[]) => readonly Wri
 };
 
 /** Registers the checks that every `DecisionLog` must pass when its store loses its history. */
-export function decisionConformance({ name, emptyLog, runner }: DecisionConformanceOptions): void {
+export function decisionConformance(options: DecisionConformanceOptions): void {
+  const { name, emptyLog, runner } = optionNames('decisionConformance', options, {
+    name: true,
+    emptyLog: true,
+    runner: true,
+  });
   runner.describe(`${name}: conformance of a decision log`, () => {
     for (const [fault, writesAfter] of Object.entries(FAULTS)) {
       for (const moment of ['is down', 'runs'] as const) {
@@ -156,7 +161,7 @@ export function decisionConformance({ name, emptyLog, runner }: DecisionConforma
       }
     }
     runner.it(
-      'gets a commit again from its coordinator, after a fail-over of the log and a participant',
+      'gets a commit again from its coordinator, after a failover of the log and a participant',
       async () => {
         await using scene = new Scene(emptyLog);
         await checkFailOver(scene);
@@ -205,7 +210,11 @@ async function checkLoss(
   assert.equal(right.branches.get(id), 'prepared', 'no decision must not mean abort in this log');
   assert.ok(scene.told.includes('FOREIGN_BRANCH'));
   assert.equal(survivor.health().status, 'degraded');
-  assert.equal(right.branches.get(await scene.transfer(survivor)), 'commit', 'new transactions must go on');
+  assert.equal(
+    right.branches.get(await scene.transfer(survivor)),
+    'commit',
+    'new transactions must continue',
+  );
 
   await scene.restore(whole);
   await survivor.recover();

@@ -1,7 +1,6 @@
 import { AtomicCommitError } from '@quorate/atomic-commit';
 import {
   abortable,
-  deferred,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
@@ -149,7 +148,7 @@ class Follower implements LogFollower {
     optionNames('LogFollower.reached', options, { signal: true });
     const { signal } = options;
     if (this.#position >= index) return;
-    const { promise, resolve } = deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     const waiter = { index, resolve };
     this.#waiting.add(waiter);
     using wanted = linkSignals(this.#closed.signal, signal);

@@ -1,5 +1,5 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
-import { type Deferred, deferred } from '@quorate/runtime';
+import type { Deferred } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { decodeIntention, decodeState, encodeState } from '../core/log-format.js';
 import {
@@ -49,7 +49,7 @@ export class LogMachine implements StateMachine<LogCommit, LogQuery, LogAnswer> 
     },
   };
   #state = new LogState();
-  #news: Deferred<void> = deferred();
+  #news: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** Throws `MalformedBytesError` for bytes that are no intention. */
   check(command: Uint8Array): void {
@@ -117,7 +117,7 @@ export class LogMachine implements StateMachine<LogCommit, LogQuery, LogAnswer> 
 
   #tell(): void {
     const { resolve } = this.#news;
-    this.#news = deferred();
+    this.#news = Promise.withResolvers();
     resolve();
   }
 }

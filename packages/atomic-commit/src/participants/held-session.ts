@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import { abortable, asError, type Deferred, deferred, onAbort } from '@quorate/runtime';
+import { abortable, asError, onAbort } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection, SqlDatabase, SqlResult, SqlRow } from '@quorate/sql';
 import { aroundDirectCall, enclosingWork } from '@quorate/sql/internal';
 
@@ -16,7 +16,7 @@ export class HeldSession implements SqlConnection {
   constructor(
     private readonly connection: SqlConnection,
     private readonly request: AbortController,
-    private readonly given: Deferred<void>,
+    private readonly given: PromiseWithResolvers<void>,
     private readonly over: Promise<void>,
   ) {}
 
@@ -84,7 +84,7 @@ export class HeldSession implements SqlConnection {
 interface Waiter {
   /** A nested branch begins inside the work of another transaction, and an inner one inside a branch of this participant. */
   readonly kind: 'recovery' | 'inner branch' | 'nested branch' | 'branch';
-  readonly session: Deferred<HeldSession>;
+  readonly session: PromiseWithResolvers<HeldSession>;
   /** Makes its request to the pool, in the async context of its call. */
   readonly ask: () => void;
   request?: AbortController | undefined;
@@ -133,7 +133,7 @@ export class SessionQueue {
     signal?.throwIfAborted();
     const waiter: Waiter = {
       kind,
-      session: deferred(),
+      session: Promise.withResolvers(),
       ask: AsyncResource.bind(() => this.#request(waiter, timeoutMs)),
     };
     this.#waiting.splice(this.#positionOf(kind), 0, waiter);
@@ -155,7 +155,7 @@ export class SessionQueue {
   #request(waiter: Waiter, timeoutMs: number | undefined): void {
     const request = new AbortController();
     waiter.request = request;
-    const given = deferred();
+    const given = Promise.withResolvers<void>();
     const ownerOf = (): Waiter | undefined => this.#waiting.find((one) => one.request === request);
     const hand = async (connection: SqlConnection): Promise<void> => {
       // `over` is not set yet where the database calls this at once.

@@ -10,8 +10,8 @@ export type Request =
   | { readonly do: 'call'; readonly id: string; readonly operation: string; readonly input: unknown }
   | { readonly do: 'changes' | 'prepare' | 'commit-alone' | 'leave'; readonly id: string }
   | { readonly do: 'finish'; readonly id: string; readonly outcome: Outcome }
-  /** With `after`, the answer is a {@link Page} of the names after it. Releases up to 1.1.0 answer with the whole list. */
-  | { readonly do: 'in-doubt'; readonly prefix: string; readonly after?: string }
+  /** The answer is a {@link Page} of the names after `after`. */
+  | { readonly do: 'in-doubt'; readonly prefix: string; readonly after: string }
   | { readonly do: 'outcome-of'; readonly receipt: string };
 
 /** The answer. `undone` says of a failed call that nothing of it remains in the branch. */

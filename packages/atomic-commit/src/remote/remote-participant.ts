@@ -67,9 +67,7 @@ export function remoteParticipant<Offered extends Operations<never>>(
     async inDoubt(prefix, call) {
       let ids: readonly string[] = [];
       for (;;) {
-        const page = (await ask({ do: 'in-doubt', prefix, after: ids.at(-1) ?? '' }, call?.signal)) as
-          Page | string[];
-        if (Array.isArray(page)) return page;
+        const page = (await ask({ do: 'in-doubt', prefix, after: ids.at(-1) ?? '' }, call?.signal)) as Page;
         ids = ids.concat(page.ids);
         if (!page.hasMore) return ids;
       }

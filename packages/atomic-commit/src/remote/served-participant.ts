@@ -10,8 +10,6 @@ import {
 import {
   abortable,
   DeadlineError,
-  type Deferred,
-  deferred,
   functionOption,
   type Health,
   type HealthSource,
@@ -94,7 +92,7 @@ interface OpenBranch<Tx> {
   readonly branch: Promise<Branch<Tx>>;
   /** The signal of the branch. */
   readonly abandon: AbortController;
-  readonly ended: Deferred<void>;
+  readonly ended: PromiseWithResolvers<void>;
   hasBegun?: boolean;
   /** Ends the branch when its coordinator is silent for too long. */
   idle?: Timer;
@@ -185,7 +183,7 @@ class ParticipantServer<Tx> {
       case 'in-doubt':
         return this.#call('listing prepared branches', async (signal) => {
           const ids = await participant.inDoubt(request.prefix, { signal });
-          return request.after === undefined ? ids : pageOf(ids, request.after, this.#maxPayload);
+          return pageOf(ids, request.after, this.#maxPayload);
         });
       case 'outcome-of':
         return this.#call('asking for an outcome', async (signal) =>
@@ -207,7 +205,7 @@ class ParticipantServer<Tx> {
     const abandon = new AbortController();
     const limits = { timeoutMs: Math.min(timeoutMs, idleMs, 86_400_000), abandonedAfterMs };
     const branch = participant.begin(id, { isolation, signal: abandon.signal, ...limits });
-    this.#open.set(id, { branch, abandon, ended: deferred(), turn: Promise.resolve() });
+    this.#open.set(id, { branch, abandon, ended: Promise.withResolvers(), turn: Promise.resolve() });
     const open = this.#working(id);
     await this.#votes.ofParticipant('begin', branch).catch((error: unknown) => {
       this.#take(id)?.ended.resolve();

@@ -69,12 +69,8 @@ const FILE = /^\d{4}-\d\d-\d\dT[\d.]+Z\/\d+\.(?:chunk|point|index|fence)$/;
 
 /** All series, the oldest first. Files with other names are somebody else's. */
 export async function listSeries(storage: BackupStorage): Promise<readonly Series[]> {
-  const all = new Map<string, string[]>();
-  for (const name of (await storage.list()).filter((one) => FILE.test(one)).sort(byPlace)) {
-    const id = name.slice(0, name.indexOf('/'));
-    const files = all.get(id) ?? [];
-    if (files.push(name) === 1) all.set(id, files);
-  }
+  const names = (await storage.list()).filter((one) => FILE.test(one)).sort(byPlace);
+  const all = Map.groupBy(names, (name) => name.slice(0, name.indexOf('/')));
   return [...all]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([id, files]) => {

@@ -4,7 +4,7 @@
  * Of concurrent writes the last one wins, so two updates must not be concurrent. Each key has a home among the members,
  * which takes an update only if the key still has the value that the update read.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { formatHlc, VersionVector } from '@quorate/logical-clocks';
 import { deadline, type Deadline, errorCode, identifierOption, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
@@ -329,7 +329,7 @@ export class CausalData<T> implements DataSource<T> {
 function homeOf(key: string, members: readonly string[]): string {
   const ranked = members.map((id) => ({
     id,
-    rank: createHash('sha256').update(`${id}\n${key}`).digest('hex'),
+    rank: hash('sha256', `${id}\n${key}`),
   }));
   return ranked.reduce((a, b) => (a.rank > b.rank ? a : b)).id;
 }

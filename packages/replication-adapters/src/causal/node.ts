@@ -1,4 +1,4 @@
-import { abortable, DeadlineError, type Deferred, deferred, identifierOption } from '@quorate/runtime';
+import { abortable, DeadlineError, identifierOption } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
 import { formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import type { RequestOptions } from '@quorate/transport';
@@ -50,7 +50,7 @@ import { formatApplied, parseApplied, tokenWith } from './tokens.js';
 interface QueuedChange {
   readonly own: OwnChange;
   /** Undefined if its condition failed. */
-  readonly stored: Deferred<CausalChange | undefined>;
+  readonly stored: PromiseWithResolvers<CausalChange | undefined>;
 }
 
 /** How long a node holds back its answer while it has nothing new. */
@@ -243,7 +243,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   async #enqueue(own: OwnChange, signal: AbortSignal): Promise<WriteResult> {
     await this.#until(signal, () => this.#notes.ready);
     this.parts.membership.checkServing();
-    const stored = deferred<CausalChange | undefined>();
+    const stored = Promise.withResolvers<CausalChange | undefined>();
     this.#queue.push({ own, stored });
     void this.#turns.run(() => this.#store());
     const change = await abortable(stored.promise, signal).catch((cause: unknown) => {

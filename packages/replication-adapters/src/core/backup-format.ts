@@ -5,7 +5,7 @@
  * entries of the log do, and each names the checksum of the one before. A point marks a place in them at which the data is
  * complete. An index lists the keys of a chunk without their values.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import type { Entry } from '../store.js';
@@ -17,7 +17,7 @@ const CHECKSUM_BYTES = 32;
 /** A smaller buffer may be a part of a pool, which a storage in memory would keep alive. */
 const SMALL_BYTES = 64 * 1024;
 
-const checksum = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const checksum = (bytes: Uint8Array): Uint8Array => hash('sha256', bytes, 'buffer');
 
 /** A file whose content `write` appends. With enough `capacity`, no byte is copied twice. */
 function seal(capacity: number, write: (to: ByteWriter) => void): Uint8Array {

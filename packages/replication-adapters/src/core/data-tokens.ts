@@ -1,5 +1,5 @@
 /** The tokens of pages, watches and causal contexts. Each names its kind, its subject and its history. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { describeValue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import { ReplicationError } from '../errors.js';
@@ -23,7 +23,7 @@ export interface Place {
 }
 
 const digestOf = (content: string | Uint8Array): Buffer =>
-  createHash('sha256').update(content).digest().subarray(0, DIGEST_BYTES);
+  hash('sha256', content, 'buffer').subarray(0, DIGEST_BYTES);
 
 /** A token that is only good for the same `subject`, such as a key or a range. */
 export function formatPlace(kind: Kind, subject: string, { history, seq, text }: Place): string {

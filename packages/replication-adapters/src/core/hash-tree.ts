@@ -3,7 +3,7 @@
  * different ones, the hashes lead to the few leaves that differ (R. Merkle, 1987; as in G. DeCandia et al., "Dynamo",
  * SOSP 2007, 4.7). A node is the exclusive-or of the hashes below it, so that one changed key costs two operations.
  */
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 
 /** Branches of the tree, and leaves of each branch: with a million keys, a leaf has about sixty. */
 export const FAN_OUT = 128;
@@ -32,7 +32,7 @@ export class HashTree {
 
 /** The leaf that a key belongs to. */
 export function leafOf(key: string): number {
-  return createHash('sha256').update(key).digest().readUInt16BE(0) % (FAN_OUT * FAN_OUT);
+  return hash('sha256', key, 'buffer').readUInt16BE(0) % (FAN_OUT * FAN_OUT);
 }
 
 /** The hash of a key and its versions. */

@@ -1,4 +1,4 @@
-import { deferred, errorCode, linkSignals, type Runtime, sleep } from '@quorate/runtime';
+import { errorCode, linkSignals, type Runtime, sleep } from '@quorate/runtime';
 import type { RequestOptions } from '@quorate/transport';
 import type { PullAnswer } from '../core/messages.js';
 import { ReplicationError } from '../errors.js';
@@ -52,7 +52,7 @@ export class PullDeadlines {
     { timeoutMs, signal }: RequestOptions,
   ): Promise<A> {
     using open = linkSignals(signal);
-    const first = deferred<A>();
+    const first = Promise.withResolvers<A>();
     const keepAsking = async (): Promise<never> => {
       for (;;) {
         request({ timeoutMs, signal: open.signal }).then(first.resolve, first.reject);

@@ -1,5 +1,4 @@
 import {
-  deferred,
   errorCode,
   errorReporter,
   functionOption,
@@ -89,7 +88,7 @@ const REMOVING_FACTOR = 20;
  */
 export function followPostgres({ target, signal, ...options }: FollowPostgresOptions): Following {
   const { slot, runtime = systemRuntime } = options;
-  const ended = deferred();
+  const ended = Promise.withResolvers<void>();
   let follower: PostgresFollower | undefined;
   let reading: Promise<void> | undefined;
   let refusal: { readonly error: unknown } | undefined;

@@ -17,7 +17,7 @@ import { ExpiryQueue } from '../data/expiry-queue.js';
 import { forgetting } from '../data/own-log.js';
 import { ReplicationError } from '../errors.js';
 import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
-import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import type { Deferred, Runtime } from '@quorate/runtime';
 import type { Writer } from '../history/writer.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { RecentReads } from './recent-reads.js';
@@ -25,7 +25,7 @@ import { RecentReads } from './recent-reads.js';
 interface Update {
   readonly key: string;
   readonly change: (current: Versions) => Versions;
-  readonly stored: Deferred<Versions>;
+  readonly stored: PromiseWithResolvers<Versions>;
 }
 
 /** After this many writes, replaced entries are removed. */
@@ -145,7 +145,7 @@ export class KeyStore implements Writer {
 
   /** Changes the versions of a key. Resolves with the new ones when they are stored. */
   update(key: string, change: (current: Versions) => Versions): Promise<Versions> {
-    const stored = deferred<Versions>();
+    const stored = Promise.withResolvers<Versions>();
     this.#queue.push({ key, change, stored });
     if (!this.#writing) void this.#writeAll();
     return stored.promise;
@@ -225,9 +225,7 @@ export class KeyStore implements Writer {
   }
 
   tree(node: string): HashTree {
-    let tree = this.#trees.get(node);
-    if (tree === undefined) this.#trees.set(node, (tree = new HashTree()));
-    return tree;
+    return this.#trees.getOrInsertComputed(node, () => new HashTree());
   }
 
   /** The keys of one leaf that are shared with a node, with their hashes, in order. */
@@ -335,8 +333,7 @@ export class KeyStore implements Writer {
     const leaf = leafOf(key);
     const before = this.#hashes.get(key);
     const after = value === undefined ? undefined : hashOf(key, value);
-    const keys = this.#leaves.get(leaf) ?? new Set();
-    this.#leaves.set(leaf, keys);
+    const keys = this.#leaves.getOrInsertComputed(leaf, () => new Set());
     if (after === undefined) {
       this.#hashes.delete(key);
       keys.delete(key);
