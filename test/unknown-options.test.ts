@@ -47,7 +47,7 @@ it.each<[string, string, string, (options: object) => unknown]>([
   ['memoryStore', 'runtme', 'runtime', memoryStore],
   ['Placement.pick', 'exlude', 'exclude', (options) => createRing(['a']).pick('key', 1, options)],
   ['backoff', 'minMS', 'minMs', (backoff) => createRelay({ db: database(), publish, backoff }).close()],
-  ['network', 'latencyMS', 'latencyMs', (network) => new Simulation({ seed: 1, network })],
+  ['network', 'minDelayMS', 'minDelayMs', (network) => new Simulation({ seed: 1, network })],
   ['raftCodec', 'grop', 'group', (options) => raftCodec({ group: 'a', ...options })],
   ['RetryAfterError', 'usesAttempts', 'usesAttempt', (options) => new RetryAfterError(1, options)],
 ])('%s refuses %s, unless it is undefined', async (_, name, meant, make) => {
