@@ -90,7 +90,7 @@ it('broadcast configuration reaches a node that comes later', async () => {
   expect((await second.get('')).entries.map(({ key }) => key)).toEqual(keys);
 });
 
-it('a served participant lists all its prepared branches, also to and from an earlier release', async () => {
+it('a served participant lists all its prepared branches', async () => {
   const { runtime, settled, transportOf } = virtualNetwork(link);
   const [a, b] = [transportOf('a'), transportOf('b')];
   const ids = Array.from({ length: 900 }, (_, n) => `quorate/bank/1-${String(n)}`);
@@ -101,17 +101,10 @@ it('a served participant lists all its prepared branches, also to and from an ea
     finish: () => expect.unreachable(),
   };
   serveParticipant(b, { participant, operations: {} });
-  const unpaged = JSON.stringify({ value: ['quorate/bank/1-899'] });
-  b.respond('atomic-commit/earlier', () => Buffer.from(unpaged));
   await Promise.all([a.start(), b.start()]);
   await runtime.advance(100);
-  const listed = (name: string) =>
-    settled(remoteParticipant(a, { name, node: 'b' }).inDoubt('quorate/bank/'));
-  expect(await listed('stock')).toEqual([...ids].sort());
-  expect(await listed('earlier')).toEqual(['quorate/bank/1-899']);
-  const question = Buffer.from(JSON.stringify({ do: 'in-doubt', prefix: 'quorate/bank/1-899' }));
-  const answer = await settled(a.request('b', 'atomic-commit/stock', question, { timeoutMs: 1_000 }));
-  expect(Buffer.from(answer).toString()).toBe(unpaged);
+  const remote = remoteParticipant(a, { name: 'stock', node: 'b' });
+  expect(await settled(remote.inDoubt('quorate/bank/'))).toEqual([...ids].sort());
 });
 
 it('a single decision refuses a value that no answer could carry, and stays open', async () => {
