@@ -204,7 +204,7 @@ export class Handle {
     await abortable(setUp, signal);
   }
 
-  transaction<T>(
+  async transaction<T>(
     work: (session: ClientSession) => Promise<T>,
     options: MongoTransactionOptions = {},
   ): Promise<T> {
@@ -217,7 +217,7 @@ export class Handle {
         timeoutMs,
       });
     const site = { client: this.db.client, runtime: this.runtime, scope: this.#scope, open };
-    return runTransaction(site, work, { ...options, timeoutMs, conflictsMs });
+    return await runTransaction(site, work, { ...options, timeoutMs, conflictsMs });
   }
 
   /** Checks that a user passed a session of this client with an open transaction to the function `caller`. */

@@ -7,7 +7,7 @@ import {
   Server,
   type WritePacket,
 } from '@nestjs/microservices';
-import { describeError } from '@quorate/runtime';
+import { describeError, optionNames } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import {
   fromJson,
@@ -111,7 +111,7 @@ export class QuorateClient extends ClientProxy {
 
   constructor(options: QuorateClientOptions) {
     super();
-    this.#options = options;
+    this.#options = optionNames('QuorateClient', options, { transport: true, to: true, timeoutMs: true });
   }
 
   connect(): Promise<void> {

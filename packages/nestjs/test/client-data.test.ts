@@ -26,6 +26,14 @@ async function connected(Client = QuorateClient) {
   return { client: new Client({ transport: caller, to: 'stock', timeoutMs: 30_000 }), events, served };
 }
 
+it('refuses an option that it does not know', () => {
+  const transport = createTransport(createMemoryNetwork().link('shop'));
+  onTestFinished(() => transport.close());
+  expect(() => new QuorateClient({ transport, to: 'stock', timeout: 1_000 })).toThrow(
+    'did you mean timeoutMs?',
+  );
+});
+
 it('sends what a reused object held at each subscription to send, and at each call of emit', async () => {
   const { client, events } = await connected();
   const data = { page: 0 };

@@ -3,7 +3,7 @@
  * others see a row only with its response, and a crash leaves nothing to clean up.
  */
 import { createHash } from 'node:crypto';
-import { DeadlineError, QuorateError, type Runtime } from '@quorate/runtime';
+import { DeadlineError, optionNames, QuorateError, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import {
   type Dialect,
@@ -204,6 +204,7 @@ export async function pruneIdempotencyKeys(
   options: Pick<PruneOptions, 'batchSize' | 'signal'> = {},
 ): Promise<number> {
   const { dialect } = connectionOption('db', db, ...DIALECTS);
+  optionNames('pruneIdempotencyKeys', options, { batchSize: true, signal: true });
   return pruneInBatches({ ...options, olderThanMs: 0 }, async (_, batchSize) => {
     const text = sql[`prune.${dialect}`]
       .replace('{now}', NOW_MS[dialect])

@@ -81,6 +81,9 @@ describe.each(DIALECTS)('idempotency keys on %s', (dialect) => {
     await db.query(
       `update shop${dialect === 'postgres' ? '.' : '_'}quorate_idempotency_key set expires_at = 0`,
     );
+    await expect(pruneIdempotencyKeys(own, { olderThanMs: 60_000 })).rejects.toMatchObject({
+      option: 'pruneIdempotencyKeys.olderThanMs',
+    });
     expect([await pruneIdempotencyKeys(db), await pruneIdempotencyKeys(own)]).toEqual([0, 1]);
   });
 

@@ -4,7 +4,9 @@ import type { EndedMinute, SagaSurvey, SurveyFilter } from '@quorate/tcc-saga';
 type Points = [atMs: number, value: number][];
 
 /** Reads the whole hour once for a filter, and after that only the minutes that may have changed. */
-export function lastHour(survey: SagaSurvey): (filter: SurveyFilter) => Promise<EndedMinute[]> {
+export function lastHour(
+  survey: SagaSurvey,
+): (filter: Omit<SurveyFilter, 'withinMs'>) => Promise<EndedMinute[]> {
   let last: { readonly key: string; readonly hour: EndedMinute[] } | undefined;
   return async (filter) => {
     const key = JSON.stringify(filter);

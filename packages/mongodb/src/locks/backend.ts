@@ -64,7 +64,7 @@ export interface MongoLocksOptions {
 
 /** The backend behind `mongoLocks`. */
 export function lockBackend(handle: Handle, options: MongoLocksOptions = {}): LockBackend {
-  optionNames('options', options, { timeoutMs: true });
+  optionNames('mongoLocks', options, { timeoutMs: true });
   return leaseRowsOn(
     (signal, timeoutMs) => new LockDocuments(handle, () => ({ signal, timeoutMs: timeoutMs() })),
     {

@@ -1,7 +1,6 @@
 // Locks on MongoDB, as users call them.
 import type { LockBackend } from '@quorate/distributed-lock';
 import type { Session } from '@quorate/outbox';
-import { optionNames } from '@quorate/runtime';
 import type { PruneOptions } from '@quorate/sql';
 import type { MongoDatabase } from '../database.js';
 import { handleOf } from '../handle.js';
@@ -13,7 +12,6 @@ import { dropGuard, guardFence } from './fence-guard.js';
  * majority before it is returned, so locks and their fences survive an election. Leases run on the primary's clock.
  */
 export function mongoLocks(db: MongoDatabase<Session>, options?: MongoLocksOptions): LockBackend {
-  optionNames('mongoLocks', options ?? {}, { timeoutMs: true });
   return lockBackend(handleOf(db), options);
 }
 

@@ -1,5 +1,5 @@
 // Chooses the survey of a coordinator: statements on its table, or else its `list`.
-import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { findInternals } from '../coordinator/client/internals.js';
 import type { Coordinator, ListFilter } from '../coordinator/contract.js';
 import type { Instance } from '../operations/instance.js';
@@ -13,11 +13,35 @@ import {
 
 type Lister = Pick<Coordinator, 'list'>;
 
+const CHOICE = {
+  definition: true,
+  definitions: true,
+  exceptDefinitions: true,
+  exceptCancelled: true,
+  status: true,
+  texts: true,
+  inputOnly: true,
+} as const;
+const FILTER = { ...CHOICE, withinMs: true } as const;
+
 /**
  * The read-only questions of a dashboard: counts, pages, and rates. Given a wrapper in place of a coordinator, or one on a
  * memory store, it answers from the oldest 100,000 instances of `list`.
  */
 export function surveySagas(coordinator: Pick<Coordinator, 'list'>): SagaSurvey {
+  const survey = surveyOf(coordinator);
+  return {
+    count: async (filter = {}) =>
+      survey.count(optionNames('filter', filter, { definition: true, withinMs: true })),
+    unfinished: async (filter, ...page) => survey.unfinished(optionNames('filter', filter, FILTER), ...page),
+    troubled: async (filter, limit) => survey.troubled(optionNames('filter', filter, FILTER), limit),
+    ended: async (filter, ...page) => survey.ended(optionNames('filter', filter, FILTER), ...page),
+    named: (key) => survey.named(key),
+    minutes: async (minutes, filter = {}) => survey.minutes(minutes, optionNames('filter', filter, CHOICE)),
+  };
+}
+
+function surveyOf(coordinator: Lister): SagaSurvey {
   const internals = findInternals(coordinator);
   if (internals?.coordinator !== coordinator) return listSurvey(coordinator, systemRuntime);
   return internals.survey() ?? listSurvey(coordinator, internals.runtime);

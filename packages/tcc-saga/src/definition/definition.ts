@@ -11,6 +11,7 @@ import {
 import { backoffDelayMs } from '@quorate/runtime/internal';
 import type { Caller } from '../core/call.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
+import { BACKOFF_OPTIONS } from './step.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
 import { slotsOption } from './slots-option.js';
@@ -213,7 +214,7 @@ export function defineTcc<
     if (hook in options) functionOption(hook, (options as Partial<Record<typeof hook, unknown>>)[hook]);
   }
   const retry = { minMs: 100, maxMs: 60_000, ...options.retry };
-  optionNames('retry', retry, { minMs: true, maxMs: true, factor: true, jitter: true });
+  optionNames('retry', retry, BACKOFF_OPTIONS);
   backoffDelayMs({ random: () => 0 }, 1, retry);
   return Object.freeze({
     ...options,
