@@ -65,8 +65,7 @@ export function consumerPanel<T extends object>(
     Math.max(0, Math.round(runtime.now() - createdAt));
 
   const subscribe: Broker<T>['subscribe'] = async (topics, group, handler, options = {}) => {
-    const counts = groups.get(group) ?? { members: [], handled: 0, dead: 0, lagMs: 0 };
-    groups.set(group, counts);
+    const counts = groups.getOrInsertComputed(group, () => ({ members: [], handled: 0, dead: 0, lagMs: 0 }));
     const watched = async (
       received: Parameters<typeof handler>[0],
       signal: AbortSignal,

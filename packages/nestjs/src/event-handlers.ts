@@ -36,7 +36,7 @@ export function findHandlers(search: Search): Map<string, Handler[]> {
     const given = reflector.get<ReadonlyMap<string, OnOutboxEventOptions> | undefined>(TOPIC_OPTIONS, method);
     for (const topic of reflector.get<readonly string[]>(TOPICS, method)) {
       const handler = { consumer: path, handle: method.bind(instance), options: given?.get(topic) };
-      found.set(topic, [...(found.get(topic) ?? []), handler]);
+      found.getOrInsert(topic, []).push(handler);
     }
   }
   return found;

@@ -26,7 +26,7 @@ export function observeQueues(
       const name = row.kind === 'schedule' ? '*' : row.name;
       const key = `${row.kind} ${name}`;
       known.set(key, { 'quorate.queue.kind': row.kind, 'quorate.queue.name': name });
-      groups.set(key, [...(groups.get(key) ?? []), row]);
+      groups.getOrInsert(key, []).push(row);
       for (const state of Object.keys(row.counts)) states.add(state as keyof QueueStatus['counts']);
     }
     for (const [key, attributes] of known) {

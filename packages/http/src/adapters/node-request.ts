@@ -126,7 +126,7 @@ function injected(raw: NodeRequest): Buffer | undefined {
 function urlOf(raw: NodeRequest, { originalUrl = raw.url ?? '/', protocol }: ParsedRequest): string {
   const given = `${protocol === 'https' ? protocol : 'http'}://${String(raw.headers.host ?? raw.headers[':authority'])}`;
   // Only the origin, so that a Host header cannot change the path.
-  const origin = URL.canParse(given) ? new URL(given).origin : 'http://localhost';
+  const origin = URL.parse(given)?.origin ?? 'http://localhost';
   // A request to a proxy names its origin too.
   return `${origin}/${originalUrl.replace(/^(?:https?:\/\/[^/?]*)?\/?/i, '')}`;
 }

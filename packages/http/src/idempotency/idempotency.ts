@@ -2,7 +2,6 @@
 import { emitWarning } from 'node:process';
 import {
   booleanOption,
-  deferred,
   functionOption,
   integerOption,
   InvalidOptionError,
@@ -150,7 +149,7 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
   ): Promise<Response> {
     const beside = inFlight.get(id);
     if (beside !== undefined) return answerRepeat(prints, await beside);
-    const found = deferred<EarlierRequest>();
+    const found = Promise.withResolvers<EarlierRequest>();
     found.promise.catch(() => undefined);
     inFlight.set(id, found.promise);
     try {

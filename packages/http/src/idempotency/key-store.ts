@@ -2,7 +2,7 @@
  * The table of keys. A request inserts its row first and fills in the response last, in the transaction of its own writes. So
  * others see a row only with its response, and a crash leaves nothing to clean up.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { DeadlineError, optionNames, QuorateError, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import {
@@ -161,7 +161,7 @@ async function insertKey(
   const values = [id, fingerprint, dialect === 'postgres' ? String(keepMs) : keepMs];
   if (dialect === 'mysql') values.push(id, mayRestart ? SLOW_CLAIM.microseconds : Number.MAX_SAFE_INTEGER);
   if (dialect === 'postgres')
-    values.push(String(createHash('sha256').update(lockKeyOf(tx, id)).digest().readBigInt64BE()));
+    values.push(String(hash('sha256', lockKeyOf(tx, id), 'buffer').readBigInt64BE()));
   const { rows, rowCount } = await tx.query<Rights>(text, values);
   return rowCount > 0 ? { rights: rows[0] } : undefined;
 }

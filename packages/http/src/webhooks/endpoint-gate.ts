@@ -1,5 +1,5 @@
 /** Decides whether a webhook is sent now or put off, and notes what its request has shown about the endpoint. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { NonRetryableError, RetryAfterError } from '@quorate/outbox';
 import { type BackoffOptions, QuorateError, type Runtime } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
@@ -111,5 +111,5 @@ export class EndpointGate {
 /** An endpoint that gets a new address starts afresh. The query may have a token that changes. */
 function stateIdOf({ endpoint, url }: Delivery): string {
   const name = JSON.stringify(['webhook-endpoint', 1, endpoint, url.origin + url.pathname]);
-  return createHash('sha256').update(name).digest('hex').slice(0, 32);
+  return hash('sha256', name).slice(0, 32);
 }

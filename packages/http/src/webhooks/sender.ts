@@ -192,7 +192,7 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
 
 /** The error does not show the address, which may hold a password. */
 function urlOf(name: string, text: string): URL {
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const url = URL.parse(text);
   if (url?.protocol === 'https:' || url?.protocol === 'http:') return url;
   throw new NonRetryableError(`${name} has no URL that begins with https: or http:`);
 }

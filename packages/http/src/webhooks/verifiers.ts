@@ -1,5 +1,5 @@
 /** Verifies the signatures of common providers. Every id comes from signed bytes, so a copied webhook cannot get a new one. */
-import { createHash, createHmac } from 'node:crypto';
+import { createHmac, hash } from 'node:crypto';
 import { InvalidOptionError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Refusal } from '../refusal.js';
 import { keysOf, shareSignature, sign, type WebhookSecret } from './signature.js';
@@ -145,7 +145,7 @@ function hmac(secret: string, prefix: string, body: Buffer): string {
 }
 
 function hashOf(body: Buffer): string {
-  return createHash('sha256').update(body).digest('hex');
+  return hash('sha256', body);
 }
 
 function parseJson(body: Buffer): unknown {

@@ -39,8 +39,7 @@ export function eventFeed(options: EventFeedOptions = {}): Panel {
   let seq = 0;
 
   const record = (channel: string, message: unknown): void => {
-    let kept = channels.get(channel);
-    if (kept === undefined) channels.set(channel, (kept = { count: 0, events: [] }));
+    const kept = channels.getOrInsertComputed(channel, () => ({ count: 0, events: [] }));
     // A ring: the newest takes the place of the oldest.
     kept.events[kept.count++ % perChannel] = { seq: ++seq, atMs: runtime.now(), channel, message };
   };

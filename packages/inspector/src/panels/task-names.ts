@@ -12,8 +12,7 @@ export async function taskNames(
   counts: readonly StatusCount[],
   queues: readonly QueueStatus[] = [],
 ): Promise<string[]> {
-  const kinds = kindsOf.get(coordinator) ?? new Map<string, boolean>();
-  kindsOf.set(coordinator, kinds);
+  const kinds = kindsOf.getOrInsertComputed(coordinator, () => new Map());
   for (const { name, kind } of queues) kinds.set(name, kind === 'task');
   for (const { definition } of counts) {
     if (kinds.has(definition)) continue;

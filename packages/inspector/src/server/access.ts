@@ -1,4 +1,4 @@
-import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
+import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { InvalidOptionError } from '@quorate/runtime';
 
@@ -53,6 +53,6 @@ function derive(token: string, purpose: string): string {
 
 /** Compares hashes, so that the time tells neither characters nor length. */
 function isEqual(a: string, b: string): boolean {
-  const [left, right] = [a, b].map((one) => createHash('sha256').update(one).digest());
+  const [left, right] = [a, b].map((one) => hash('sha256', one, 'buffer'));
   return timingSafeEqual(left as Buffer, right as Buffer);
 }

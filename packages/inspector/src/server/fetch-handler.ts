@@ -1,7 +1,7 @@
 /** Runs the inspector's handler, which is written for Node's objects, from a `Request` to a `Response`. */
 import { EventEmitter } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { deferred, onAbort } from '@quorate/runtime';
+import { onAbort } from '@quorate/runtime';
 
 /** Resolves as soon as `handler` has written the head. The body streams. */
 export function fetchHandler(
@@ -21,7 +21,7 @@ export function fetchHandler(
 
 /** The members of a `ServerResponse` that the inspector uses. */
 class StreamedResponse extends EventEmitter {
-  readonly head = deferred<Response>();
+  readonly head = Promise.withResolvers<Response>();
   headersSent = false;
   /** Whether the body has ended, or its reader has left. */
   closed = false;

@@ -5,7 +5,7 @@
  * beside it: often while none is open, and rarely otherwise. So nothing is lost when the server has dropped the history that a stream needs.
  */
 import type { ChangeFeed } from '@quorate/outbox/internal';
-import { deferred, linkSignals } from '@quorate/runtime';
+import { linkSignals } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import { serverCode } from '../errors.js';
 import { EXISTS } from './layout.js';
@@ -41,7 +41,7 @@ export function changeFeed(statements: Statements): ChangeFeed {
       if (maxPoolSize !== 0 && maxPoolSize < MIN_POOL) return false;
       stop.abort();
       const { signal } = (stop = new AbortController());
-      const opened = deferred<boolean>();
+      const opened = Promise.withResolvers<boolean>();
       const answered = (hasChanged: boolean): void => {
         opened.resolve(true);
         if (hasChanged) hear();

@@ -1,5 +1,5 @@
 // Short-lived facts about sagas that other transactions lock or hold. A note reads as the report of a worker without queues.
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { HeldInstance } from '@quorate/tcc-saga/internal';
 import type { Collection } from 'mongodb';
 import { NOW_MS, nowPlus } from '../expressions.js';
@@ -17,7 +17,7 @@ export const SUBJECT = { createdMs: 1, fence: 1 };
 const PREFIX = `${REPORT_PREFIX}note`;
 
 export function noteKey(kind: NoteKind, { _id, createdMs, fence }: Subject): string {
-  return `${PREFIX} ${kind} ${createHash('sha256').update([_id, createdMs, fence].join(' ')).digest('hex')}`;
+  return `${PREFIX} ${kind} ${hash('sha256', [_id, createdMs, fence].join(' '))}`;
 }
 
 /** Those of these sagas that have no such note. It reads outside of any transaction, whose snapshot may be older than the note. */

@@ -161,7 +161,7 @@ async function plan({ store, definitions, runtime }: Internals, options: ResendO
     const { id, definition, createdMs, nowMs = runtime.now() } = instance;
     const wanted = options.steps[definition] ?? [];
     for (const call of recordedCalls(instance, sinceMs, nowMs)) {
-      seen.set(definition, (seen.get(definition) ?? new Set<string>()).add(call.step));
+      seen.getOrInsertComputed(definition, () => new Set()).add(call.step);
       if (isNamed(call.step, wanted) && !madeNoCall(definitions.of(instance), instance, call))
         calls.push({ ...call, id, definition, createdMs });
     }

@@ -53,9 +53,9 @@ function listSurvey(coordinator: Lister, runtime: Runtime): SagaSurvey {
   /** Questions of one moment share a listing. */
   function list(filter: ListFilter): Promise<Instance[]> {
     const key = JSON.stringify(filter);
-    const listing = pending.get(key) ?? coordinator.list(filter).finally(() => pending.delete(key));
-    pending.set(key, listing);
-    return listing;
+    return pending.getOrInsertComputed(key, () =>
+      coordinator.list(filter).finally(() => pending.delete(key)),
+    );
   }
   async function read(
     filter: SurveyFilter,

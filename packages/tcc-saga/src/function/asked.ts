@@ -1,6 +1,5 @@
 /** The promise that a saga's function gets for a step, a wait or a child. */
 import { AsyncResource } from 'node:async_hooks';
-import { type Deferred, deferred } from '@quorate/runtime';
 import type { Fate } from '../core/function.js';
 import type { StepRecord } from '../core/saga.js';
 import { isWait } from '../core/step-table.js';
@@ -34,7 +33,7 @@ export class Asked implements Promise<unknown> {
   awaitedIn: number;
   answeredIn: number | undefined;
   fate: Fate = 'wanted';
-  readonly answer: Deferred<unknown> = deferred();
+  readonly answer: PromiseWithResolvers<unknown> = Promise.withResolvers();
   /** The asynchronous context in which the function asked. The step runs in it, and so sees the function's `AsyncLocalStorage`. */
   readonly scope: AsyncResource = new AsyncResource('SagaStep');
   /** The number of awaits that wait for it, and of races that it has not lost. */

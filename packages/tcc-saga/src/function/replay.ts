@@ -4,7 +4,7 @@
  * The function moves in turns. A turn hands over one outcome, and lasts until no promise callback is left to run. Outcomes are handed
  * over in their stored order, so every execution goes the same way, also through `Promise.race` and branches side by side.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { nextTick } from 'node:process';
 import { asError, describeError, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
@@ -455,9 +455,7 @@ export class Replay {
     this.#drawn = (3 * this.#drawn + (what === 's.uuid()' ? 1 : 2)) % 2_147_483_647;
     const [, seed = this.#start.seed] =
       this.#start.reseeds?.findLast(([from]) => from <= this.delivered) ?? [];
-    return createHash('sha256')
-      .update(`${seed} ${String(this.#draws++)}`)
-      .digest();
+    return hash('sha256', `${seed} ${String(this.#draws++)}`, 'buffer');
   }
 
   #refuseOutside(what: string): void {

@@ -82,8 +82,7 @@ export async function sendDistinct<T>(
 ): Promise<T> {
   if (call.caller === undefined || callerOption(call) === undefined)
     return send(call.caller, { position: 0 });
-  const attempt: Attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0 };
-  attempts.set(call.caller, attempt);
+  const attempt = attempts.getOrInsertComputed(call.caller, () => ({ byKey: new Map(), count: 0 }));
   const key = JSON.stringify([namespace, call.branch, call.op, call.seq ?? 0]);
   const made = callsWithKey(attempt, key);
   const input = digestOf(call.input);
@@ -150,7 +149,5 @@ export function isOfOneAmongSeveral(error: unknown): boolean {
 }
 
 function callsWithKey({ byKey }: Attempt, key: string): Map<unknown, Made> {
-  const made = byKey.get(key) ?? new Map<unknown, Made>();
-  byKey.set(key, made);
-  return made;
+  return byKey.getOrInsertComputed(key, () => new Map());
 }

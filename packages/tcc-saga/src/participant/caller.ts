@@ -18,8 +18,7 @@ const afterEmptyList = new WeakSet<Caller>();
 
 /** A new object for one attempt. It follows from what is stored, so every coordinator makes the same. */
 export function callerOf(instance: CallingInstance, facts?: Pick<Caller, 'hadConflict' | 'undoes'>): Caller {
-  const digest = digests.get(instance) ?? digestOfJson(instance.input);
-  digests.set(instance, digest);
+  const digest = digests.getOrInsertComputed(instance, () => digestOfJson(instance.input));
   const { id, definition: saga, record, createdMs } = instance;
   const prunedMs = record.prunedMs ?? 0;
   return localCaller({

@@ -1,5 +1,5 @@
 /** Digests of values. Barriers store them, so the digest of a value must never change. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { codec, isObject } from '../values.js';
 
 /** JSON that does not depend on the order of keys, which databases and proxies change. */
@@ -14,7 +14,7 @@ export function canonicalJson(json: unknown): string {
 
 /** The first 96 bits of the SHA-256 of a JSON value. */
 export function digestOfJson(json: unknown): string {
-  return createHash('sha256').update(canonicalJson(json)).digest('base64url').slice(0, 16);
+  return hash('sha256', canonicalJson(json), 'base64url').slice(0, 16);
 }
 
 /** The digest of a value as it travels; undefined if there is no value, or if it is not data. */

@@ -1,5 +1,5 @@
 /** The key of a call for effects that no barrier guards. Other services store it, so the key of a call must never change. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { identifierOption } from '@quorate/runtime';
 import { callerOption, callOption, type IdentifiedCall } from './barrier-call.js';
 
@@ -21,8 +21,5 @@ export function idempotencyKey(call: IdentifiedCall, name?: string): string {
   if (name !== undefined) identifierOption('name', name);
   const facts = JSON.stringify([service, schema, saga, gid, originMs, branch, op, seq, contract, name]);
   // Version 8 of RFC 9562.
-  return createHash('sha256')
-    .update(facts)
-    .digest('hex')
-    .replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
+  return hash('sha256', facts).replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
 }

@@ -70,8 +70,10 @@ export class Tools implements WorldTools {
     return async (call, work) => {
       const caller = this.#caller;
       const key = JSON.stringify([call.gid, call.branch, call.seq ?? 0]);
-      const branch = branches.get(key) ?? { rows: new Map() as Rows, turn: Promise.resolve() };
-      branches.set(key, branch);
+      const branch = branches.getOrInsertComputed(key, () => ({
+        rows: new Map() as Rows,
+        turn: Promise.resolve(),
+      }));
       // Calls of one branch wait for each other, as for a row lock, and a transaction is never left half done.
       const result = branch.turn.then(() =>
         this.during(ALWAYS, () => pass(branch.rows, call, work, keepsRefusals)),

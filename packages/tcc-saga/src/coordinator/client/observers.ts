@@ -2,7 +2,7 @@
  * The calls of this process that watch a saga or wait for its reply. They poll at the same moments, so they share their statements.
  * A write of this process wakes them at once, and so does a notification.
  */
-import { abortable, type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import { abortable, type Runtime } from '@quorate/runtime';
 import { coalesce, detached } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError, TccSagaError } from '../../errors.js';
@@ -50,7 +50,7 @@ export class Observers {
   /** Reads a run with its mail, if that may hold a cancellation. */
   readonly #runWithCancel: Reader<StoredInstance>;
   readonly #options: ObserversOptions;
-  readonly #sleepers = new Map<string, Set<Deferred<void>>>();
+  readonly #sleepers = new Map<string, Set<PromiseWithResolvers<void>>>();
   readonly #posts = new Set<Promise<unknown>>();
   readonly #steps = new WeakMap<StoredInstance, Map<number, Promise<StoredInstance>>>();
   #isClosed = false;
@@ -73,9 +73,8 @@ export class Observers {
       ...Array<string>(Math.min(from, count)).fill('[]'),
       ...(await remembered(store).pages.read(found, count, from)),
     ];
-    const known = this.#steps.get(found) ?? new Map<number, Promise<StoredInstance>>();
-    const whole = known.get(from) ?? withSteps(store, found, read);
-    this.#steps.set(found, known.set(from, whole));
+    const known = this.#steps.getOrInsertComputed(found, () => new Map());
+    const whole = known.getOrInsertComputed(from, () => withSteps(store, found, read));
     return ((await whole).record as SagaRecord).steps;
   }
 
@@ -126,8 +125,8 @@ export class Observers {
     for (let pauseMs = firstMs; !this.#isClosed; pauseMs *= 2) {
       signal?.throwIfAborted();
       // Registered before the look, so that a write in between is not missed.
-      const [woken, sleepers] = [deferred(), this.#sleepers.get(id) ?? new Set<Deferred<void>>()];
-      this.#sleepers.set(id, sleepers.add(woken));
+      const woken: PromiseWithResolvers<void> = Promise.withResolvers();
+      const sleepers = this.#sleepers.getOrInsertComputed(id, () => new Set()).add(woken);
       const unwatch = notifications.watch(id, woken.resolve);
       try {
         const found = await abortable(look().catch(failed), signal);
@@ -160,7 +159,11 @@ export class Observers {
   }
 
   /** Sleeps until the multiple of `pauseMs` that is nearest to one pause from now. */
-  async #sleep(woken: Deferred<void>, pauseMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async #sleep(
+    woken: PromiseWithResolvers<void>,
+    pauseMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
     const nowMs = this.runtime.monotonic();
     const dueMs = (Math.round(nowMs / pauseMs) + 1) * pauseMs;
     const timer = this.runtime.setTimer(dueMs - nowMs, woken.resolve, { keepAlive: true });

@@ -1,12 +1,4 @@
-import {
-  abortable,
-  deadline,
-  type Deferred,
-  deferred,
-  errorCode,
-  type Runtime,
-  type Timer,
-} from '@quorate/runtime';
+import { abortable, deadline, errorCode, type Runtime, type Timer } from '@quorate/runtime';
 import { coalesce, detached, type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Outcome } from '../../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../../errors.js';
@@ -40,7 +32,7 @@ export const FIRST_POLL_MS = 16;
 /** The calls that wait for one instance. */
 interface Entry {
   /** Each with the number of the waits before it. */
-  readonly calls: Map<Deferred<Outcome>, number>;
+  readonly calls: Map<PromiseWithResolvers<Outcome>, number>;
   readonly unwatch: () => void;
   /** The next of the short pauses. */
   soon?: Timer;
@@ -84,11 +76,11 @@ export class Waiters {
     options: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
   ): Promise<Outcome> {
     const { timeoutMs, signal } = options;
-    const call = deferred<Outcome>();
+    const call = Promise.withResolvers<Outcome>();
     // A caller that has given up does not handle the rejection on closing.
     call.promise.catch(() => undefined);
     const entry = this.#waiting.get(id) ?? {
-      calls: new Map<Deferred<Outcome>, number>(),
+      calls: new Map<PromiseWithResolvers<Outcome>, number>(),
       unwatch: this.#options.notifications.watch(id, () => void this.#pollNow(id)),
       warned: false,
       needsInput: false,
@@ -159,7 +151,7 @@ export class Waiters {
   }
 
   /** Answers the calls among the first `count` waits, and polls for the others. */
-  #settle(id: string, count: number, answer: (call: Deferred<Outcome>) => void): void {
+  #settle(id: string, count: number, answer: (call: PromiseWithResolvers<Outcome>) => void): void {
     let hasLater = false;
     for (const [call, before] of this.#waiting.get(id)?.calls ?? [])
       if (before < count) answer(call);

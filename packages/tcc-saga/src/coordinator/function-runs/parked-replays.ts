@@ -24,8 +24,7 @@ const lots = new WeakMap<RunHost, Lot>();
 /** Keeps the function of a saga that pauses, if that is worth it. */
 export function park(host: RunHost, id: string, replay: Replay): void {
   if (replay.delivered < MIN_OUTCOMES) return;
-  const lot = lots.get(host) ?? { parked: new Map(), weight: 0 };
-  lots.set(host, lot);
+  const lot = lots.getOrInsertComputed(host, () => ({ parked: new Map(), weight: 0 }));
   remove(host, lot, id);
   const weight = replay.weight();
   if (weight > MAX_WEIGHT) return;

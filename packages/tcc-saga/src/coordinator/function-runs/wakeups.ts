@@ -1,8 +1,8 @@
-import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 
 /** Lets a loop sleep until the next event, without missing one that comes while it works. */
 export class Wakeups {
-  #next: Deferred<void> | undefined;
+  #next: PromiseWithResolvers<void> | undefined;
 
   /** Whether an event has come since the last `reset`. */
   get hasCome(): boolean {
@@ -10,7 +10,7 @@ export class Wakeups {
   }
 
   reset(): void {
-    this.#next = deferred();
+    this.#next = Promise.withResolvers();
   }
 
   wake(): void {

@@ -87,8 +87,7 @@ export class Notifications {
   watch(id: string, onChange: () => void): () => void {
     if (this.#channel === undefined) return () => undefined;
     const word = wordOf(CHANGED, id);
-    const watchers = this.#watchers.get(word) ?? new Set();
-    this.#watchers.set(word, watchers.add(onChange));
+    const watchers = this.#watchers.getOrInsertComputed(word, () => new Set()).add(onChange);
     this.#linger?.cancel();
     return () => {
       if (watchers.delete(onChange) && watchers.size === 0) this.#watchers.delete(word);
@@ -147,8 +146,7 @@ export class Notifications {
       if (this.#gap === undefined) this.#flush();
       return;
     }
-    const words = wordsAfterCommit.get(afterCommit) ?? new Set();
-    wordsAfterCommit.set(afterCommit, words);
+    const words = wordsAfterCommit.getOrInsertComputed(afterCommit, () => new Set());
     for (const word of words.size < MAX_WORDS ? news() : [DUE]) words.add(word);
     afterCommit(this.#channel.name, [...words].join());
   }

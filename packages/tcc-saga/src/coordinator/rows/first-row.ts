@@ -1,5 +1,5 @@
 /** The row with which an instance begins: by a caller, as a child, or as the next run of a function saga. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { identifierOption, randomId, type Runtime } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import { initialSaga, type SagaRecord, type StepRecord } from '../../core/saga.js';
@@ -98,7 +98,7 @@ export function publishBegun(owner: string, { id, definition }: Pick<BeginRow, '
 
 /** An id that follows from a text, so that repeating a begin begins nothing. */
 export function derivedId(text: string): string {
-  return createHash('sha256').update(text).digest('hex').slice(0, 32);
+  return hash('sha256', text).slice(0, 32);
 }
 
 /** The one step of a task is known without its function. */

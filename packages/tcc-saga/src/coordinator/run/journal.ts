@@ -1,4 +1,4 @@
-import { deferred, type Deferred, identifierOption, retry } from '@quorate/runtime';
+import { identifierOption, retry } from '@quorate/runtime';
 import {
   afterLostLeases,
   hasNoteOf,
@@ -76,7 +76,7 @@ export class Journal implements RunDriver {
   /** The record of a saga whose watched steps wait for their turn, or for their note to be stored. */
   #waiting: SagaRecord | undefined;
   /** Resolves when the steps that this run has noted have returned. */
-  #returned: Deferred<void> | undefined;
+  #returned: PromiseWithResolvers<void> | undefined;
   /** The last row that was made after they had returned. */
   #rowWithoutNotes: StoreRow | undefined;
 
@@ -384,7 +384,7 @@ export class Journal implements RunDriver {
   /** Notes this run in the watched steps, runs them, and waits until they have returned; see `core/lost-leases.ts`. */
   async #watch({ record, watched }: Verdict): Promise<void> {
     if (this.run.isStopped()) return;
-    const returned = (this.#returned = deferred());
+    const returned = (this.#returned = Promise.withResolvers());
     const noted = withNoteOf(this.run.fence, record, watched);
     await this.write(this.row('decision', noted, 0), noted);
     if (!this.run.isStopped()) {

@@ -1,4 +1,4 @@
-import { type Deferred, deferred, errorCode } from '@quorate/runtime';
+import { errorCode } from '@quorate/runtime';
 
 /** The answer to a worker's `start`. A poll answers only the starts that came before it. */
 export class FirstPoll {
@@ -15,7 +15,7 @@ export class FirstPoll {
   }
 
   /** A poll begins. It resolves the result when it has succeeded. */
-  begin(): Deferred<void> {
+  begin(): PromiseWithResolvers<void> {
     return (this.#asked = this.#latest);
   }
 
@@ -34,8 +34,8 @@ export class FirstPoll {
 }
 
 /** A promise that nobody has to wait for. */
-function optionalWait(): Deferred<void> {
-  const wait = deferred();
+function optionalWait(): PromiseWithResolvers<void> {
+  const wait: PromiseWithResolvers<void> = Promise.withResolvers();
   wait.promise.catch(() => undefined);
   return wait;
 }

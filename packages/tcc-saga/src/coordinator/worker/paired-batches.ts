@@ -1,4 +1,3 @@
-import { type Deferred, deferred } from '@quorate/runtime';
 import { coalesce, detached } from '@quorate/runtime/internal';
 
 /** A small batch costs hardly more than a single item, so only a larger one is halved. */
@@ -13,7 +12,7 @@ const BATCH = { inFlight: 2, halvedFrom: 32, maxItems: 256 };
 export function pairedBatches<Item, Answer>(
   run: (items: readonly Item[]) => Promise<readonly Answer[]>,
 ): (item: Item) => Promise<Answer> {
-  const waiting: { readonly item: Item; readonly answer: Deferred<Answer> }[] = [];
+  const waiting: { readonly item: Item; readonly answer: PromiseWithResolvers<Answer> }[] = [];
   let inFlight = 0;
 
   // The calls of one turn of the event loop go together, also those that an answer has just caused.
@@ -39,7 +38,7 @@ export function pairedBatches<Item, Answer>(
   }
 
   return (item) => {
-    const answer = deferred<Answer>();
+    const answer = Promise.withResolvers<Answer>();
     if (waiting.push({ item, answer }) === 1) void sendInNextTurn(undefined);
     return answer.promise;
   };

@@ -1,4 +1,3 @@
-import { deferred } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -95,7 +94,7 @@ export class Shutdown {
   noteWait(id: string): Disposable {
     const wait = { id };
     this.#waits.add(wait);
-    const ended = deferred();
+    const ended: PromiseWithResolvers<void> = Promise.withResolvers();
     for (const listener of this.#waitListeners) listener(ended.promise);
     if (this.#phase === 'finishing') this.#host.wake();
     return {

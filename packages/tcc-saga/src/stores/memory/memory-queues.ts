@@ -7,9 +7,7 @@ const pausedByStore = new WeakMap<object, Set<string>>();
 
 /** The definitions that are paused in the store with these rows. */
 export function pausedIn(rows: Map<string, Row>): Set<string> {
-  const paused = pausedByStore.get(rows) ?? new Set();
-  pausedByStore.set(rows, paused);
-  return paused;
+  return pausedByStore.getOrInsertComputed(rows, () => new Set());
 }
 
 /** `Store.queues` over these rows. */
@@ -51,7 +49,5 @@ const deletedUntil = new WeakMap<object, Map<string, number>>();
 
 /** The times of `Queues.markDeleted` in the store that has these rows, by definition. */
 export function deletedIn(rows: object): Map<string, number> {
-  const marks = deletedUntil.get(rows) ?? new Map<string, number>();
-  deletedUntil.set(rows, marks);
-  return marks;
+  return deletedUntil.getOrInsertComputed(rows, () => new Map());
 }

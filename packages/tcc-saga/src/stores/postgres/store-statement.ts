@@ -1,5 +1,5 @@
 /** The statement that writes the states of sagas in PostgreSQL, and the function that keeps its plan. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { fillSlots, HISTORY_SQL } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
 import type { CheckedRow } from '../store.js';
@@ -64,7 +64,7 @@ export function storeValues(rows: readonly CheckedRow[]): unknown[] {
 
 /** Stands for a state that the server has already, so that it is not sent again. */
 function digestOf(state: string): string {
-  return createHash('sha256').update(state).digest('hex');
+  return hash('sha256', state);
 }
 
 /** The expression for a mail without its first `known` messages. */

@@ -1,5 +1,5 @@
 /** The answer of `concurrency` and `rateLimit` to one claimed task, and the use of its permits. */
-import { deferred, type Timer } from '@quorate/runtime';
+import type { Timer } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Permit } from '@quorate/sql/internal';
 import type { Run } from '../../coordinator/run/run.js';
@@ -46,7 +46,7 @@ async function hold<T>(
   { run, control, abortGraceMs }: Attempt,
   work: () => Promise<T>,
 ): Promise<T> {
-  const released = deferred();
+  const released: PromiseWithResolvers<void> = Promise.withResolvers();
   const giveUp = (): void => {
     for (const permit of permits) permit.release();
   };

@@ -1,4 +1,3 @@
-import { deferred, type Deferred } from '@quorate/runtime';
 import type { Journal, SagaDriver } from '../../coordinator/run/journal.js';
 import type { Run } from '../../coordinator/run/run.js';
 import { resultOfError, type StepAttempt } from '../../coordinator/run/step-attempts.js';
@@ -32,7 +31,7 @@ export class TaskRun implements SagaDriver {
   readonly #needsPlace: boolean;
   #task: state.TaskRecord;
   /** Set while the function runs. Resolves with undefined if its result no longer counts. */
-  #answer: Deferred<StepResult | undefined> | undefined;
+  #answer: PromiseWithResolvers<StepResult | undefined> | undefined;
 
   constructor(claim: TaskClaim, journal: Journal, stored: state.TaskRecord, { late, orders }: SagaClaim) {
     this.#claim = claim;
@@ -126,7 +125,7 @@ export class TaskRun implements SagaDriver {
       known,
     } as const;
     const isLastAttempt = (known.attempts ?? 0) + 1 >= limits.attempts;
-    const answer = (this.#answer = deferred());
+    const answer = (this.#answer = Promise.withResolvers());
     this.#call(call, isLastAttempt).then(answer.resolve, answer.reject);
     let result: StepResult | undefined;
     try {
