@@ -54,6 +54,14 @@ test('transactions that conflict run again until each has committed once, and on
   expect(await all.findOne()).toMatchObject({ n: 8 });
 });
 
+test('a transaction with an unknown option rejects, and runs nothing', async () => {
+  await using site = await testDatabase();
+  let runs = 0;
+  const result = site.database.transaction(() => Promise.resolve(runs++), { retry: 0 });
+  await expect(result).rejects.toMatchObject({ option: 'MongoDatabase.transaction.retry' });
+  expect(runs).toBe(0);
+});
+
 test('conflicts outlast the deadline of a statement, and end with advice after a timeoutMs of the call', async () => {
   await using site = await testDatabase();
   const database = mongoDatabase(site.db, { timeoutMs: 1 });
