@@ -78,3 +78,20 @@ it.each([
   const survey = surveySagas(open().coordinator);
   await expect(ask(survey, { [name]: 1 })).rejects.toMatchObject(UNKNOWN(`filter.${name}`));
 });
+
+it('the context of a task or a step can stand for the options of a wait', async () => {
+  const { coordinator, mails } = open();
+  const inTask = defineTask('in task', (id: string, context) =>
+    mails.result(id, context).then(() => 'waited'),
+  );
+  const inStep = defineSaga('in step', (s, id: string) =>
+    s.step('wait', { run: async (context) => (await coordinator.wait(id, context)).status }),
+  );
+  for (const definition of [inTask, inStep]) coordinator.register(definition);
+  await coordinator.start();
+  const { id: input } = await mails.begin({ input: 1 });
+  const results = [];
+  for (const definition of [inTask, inStep])
+    results.push((await coordinator.wait((await coordinator.begin(definition, { input })).id)).result);
+  expect(results).toEqual(['waited', 'completed']);
+});
