@@ -292,9 +292,9 @@ describe('any order of events', () => {
     },
   );
 
-  it('keeps the invariants, whatever arrives, twice or never, and wherever it crashes', () => {
+  it('keeps the invariants, whatever arrives, twice or never, and wherever it crashes', async () => {
     const reached = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uniqueArray(fc.constantFrom(...branchNames), { minLength: 1 }),
         fc.array(actions, { minLength: 5, maxLength: 60, size: 'max' }),
@@ -310,12 +310,12 @@ describe('any order of events', () => {
     expect([...reached].sort()).toEqual(['cancelled', 'cancelling', 'confirmed', 'confirming', 'trying']);
   });
 
-  it('ends from any durable state once everything succeeds', () => {
+  it('ends from any durable state once everything succeeds', async () => {
     const branchArb = fc.record({
       try: fc.constantFrom<BranchRecord['try']>('pending', 'succeeded'),
       second: fc.constant('pending' as const),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.dictionary(fc.constantFrom(...branchNames), branchArb, { minKeys: 1 }),
         fc.boolean(),

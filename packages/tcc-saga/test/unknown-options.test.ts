@@ -35,6 +35,7 @@ describe('options in an argument after the last one', () => {
   it('pass if they are undefined, and so do the arguments that map adds', async () => {
     const { coordinator, mails } = open();
     await mails.begin({ input: 1 }, { tx: undefined });
+    // eslint-disable-next-line @typescript-eslint/unbound-method -- programs pass it like this
     await Promise.all([{ input: 2 }, { input: 3 }].map(mails.begin));
     await Promise.all([{ input: 4 }].map(coordinator.begin.bind(coordinator, order)));
     expect((await coordinator.list()).map(({ input }) => input)).toEqual([1, 2, 3, 4]);

@@ -44,7 +44,7 @@ export function testDistinctCalls(guarded: Guarded): void {
       seq: fc.nat(1),
       op: fc.constantFrom('try', 'confirm', 'cancel'),
     });
-    const property = fc.asyncProperty(fc.array(one, { minLength: 20, maxLength: 20 }), async (calls) => {
+    const property = fc.property(fc.array(one, { minLength: 20, maxLength: 20 }), async (calls) => {
       const call = newKey();
       const ledger = new Map<string, { tried?: string; confirm?: true; cancel?: true }>();
       for (const [at, { who, seq, op }] of calls.entries()) {

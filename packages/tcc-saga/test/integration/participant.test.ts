@@ -207,7 +207,7 @@ it('answers 400 to whatever is not a call, without asking the participant', asyn
     )
     .map(([field, value]) => JSON.stringify({ ...good, [field]: value }));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.oneof(fc.json(), fc.uint8Array(), damaged),
       async (body) => (await statusOf(body)) === 400,
     ),

@@ -169,7 +169,7 @@ it('gives the same results as the general functions and the plain statements', a
   const rival = await database.pool.connect();
   onTestFinished(() => rival.release(true));
   await fc.assert(
-    fc.asyncProperty(tables, async (given) => {
+    fc.property(tables, async (given) => {
       await rival.query('rollback');
       await fill(given);
       const locked = rowsOf(given).flatMap(({ id, isLocked }) => (isLocked ? [id] : []));

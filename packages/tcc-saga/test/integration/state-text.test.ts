@@ -58,8 +58,8 @@ const states = (value: fc.Arbitrary<unknown>) =>
 it.each([
   ['exactly, whatever strings a user stores', text, true],
   ['at least, whatever objects a user stores', lookalike, false],
-])('finds the states that have a field %s', (_, value, isExact) => {
-  fc.assert(
+])('finds the states that have a field %s', async (_, value, isExact) => {
+  await fc.assert(
     fc.property(states(value), (state) => {
       const parsed = JSON.parse(state) as SagaRecord & { recent: [string, object][] };
       const cases: [readonly string[], boolean][] = [
@@ -76,8 +76,8 @@ it.each([
   );
 });
 
-it('changes only the field that an edit names', () => {
-  fc.assert(
+it('changes only the field that an edit names', async () => {
+  await fc.assert(
     fc.property(states(fc.oneof(text, lookalike)), (state) => {
       const parsed = JSON.parse(state) as { recent: unknown[] };
       expect(JSON.parse(edited(DIALECTS.sqlite.spared, state))).toEqual({ ...parsed, spared: true });
