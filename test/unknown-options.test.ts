@@ -194,5 +194,7 @@ it('warns of an option that exists, but that the call cannot use', async () => {
   onTestFinished(() => warn.mockRestore());
   await using locks = createLocks(memoryBackend());
   await locks.tryAcquire('a', { waitMs: 100 } as object);
-  expect(String(warn.mock.calls)).toMatch(/OPTION_IGNORED.*tryAcquire never waits/);
+  expect(warn.mock.calls).toMatchObject([
+    [{ code: 'OPTION_IGNORED', message: expect.stringContaining('tryAcquire never waits') }],
+  ]);
 });

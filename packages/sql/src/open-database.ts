@@ -77,7 +77,7 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
   const { DatabaseSync } = await import('node:sqlite');
   const { sqliteDatabase } = await import('@quorate/sql/sqlite');
   const file = new DatabaseSync(path);
-  return opened(sqliteDatabase(file, { schema }), () => Promise.resolve(void file.close()));
+  return opened(sqliteDatabase(file, { schema }), () => Promise.try(() => file.close()));
 }
 
 /**

@@ -308,7 +308,7 @@ describe('an operator', () => {
     for (const body of odd) expect(await post('', body)).toBe(400);
     const stored = JSON.stringify({ version: 1, values: {}, at: 0, note: { toString: 1 } });
     await backend.publish([{ key: 'config/odd/history/00000001', value: stored }]);
-    expect(JSON.stringify(await run(configMain, token, 'audit'))).toContain('publish odd');
+    expect((await linesOf(configMain, token, 'audit')).join('\n')).toContain('publish odd');
   });
 
   it('publishes through a server that has parsed the body already', async () => {

@@ -42,9 +42,10 @@ async function fileWorld(open: (file: string) => Connection): Promise<LockConfor
       connections.set(backend, connection);
       return backend;
     },
-    async crash(backend) {
+    crash(backend) {
       connections.get(backend)?.close();
       connections.delete(backend);
+      return Promise.resolve();
     },
     async guarded(key, fence) {
       try {
@@ -63,8 +64,9 @@ async function fileWorld(open: (file: string) => Connection): Promise<LockConfor
           update quorate_lock_floor set fence = (select fence from saved_floor)`);
       };
     },
-    async teardown() {
+    teardown() {
       for (const connection of [own, ...connections.values()]) connection.close();
+      return Promise.resolve();
     },
   };
 }
@@ -88,7 +90,7 @@ it.each([undefined, 'shop'])('keeps fences rising through pruning and a lift; sc
   const table = `${schema === undefined ? '' : `${schema}_`}quorate_lock`;
   await migrate(db, lockSchema);
   await using locks = createLocks(leaseRowBackend(db));
-  const fenceOf = (key: string) => locks.using(key, (_, lease) => Number(lease.fence));
+  const fenceOf = (key: string) => locks.using(key, (_, lease) => lease.fence);
   const keys = ['a', 'z', 'é', 'b', 'c'];
   const before = Math.max(await fenceOf('a'), ...(await Promise.all(keys.map(fenceOf))));
   await using held = await locks.acquire('held');
@@ -100,7 +102,7 @@ it.each([undefined, 'shop'])('keeps fences rising through pruning and a lift; sc
   expect(rows.map(({ key }) => key)).toEqual([held.key, 'young']);
   expect(await fenceOf('a')).toBeGreaterThan(before);
 
-  const nowUs = Date.now() * 1_000;
+  const nowUs = systemRuntime.now() * 1_000;
   await raiseFences(db);
   const lifted = await fenceOf('a');
   expect(lifted).toBeGreaterThan(nowUs - 1_000);

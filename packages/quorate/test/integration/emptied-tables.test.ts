@@ -75,7 +75,6 @@ async function shop(db: unknown, options: Partial<QuorateOptions> = {}) {
   const invoice = defineTask('invoice', () => void ran.push('task'));
   const q = await quorate({
     db: db as Db,
-    ...((db as Db).dialect === 'sqlite' && { lockBackend: memoryBackend() }),
     start: false,
     tasks: [invoice],
     events: { placed: () => void ran.push('event') },
@@ -207,7 +206,7 @@ const MEMBERS: Record<string, [Dialect[], (db: Db, empty: () => Promise<unknown>
     },
   ],
   quorate_lock_floor: [
-    ['postgres', 'mysql'],
+    ALL,
     async (db, empty) => {
       const { q, useAll, ran, errors } = await shop(db, { retention: false });
       await empty();

@@ -2,9 +2,9 @@
 import { appendFileSync, mkdirSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { setTimeout } from 'node:timers/promises';
 import Database from 'better-sqlite3';
 import { defineTask, quorate } from 'quorate';
+import { sleep, systemRuntime } from 'quorate/runtime';
 
 const [folder = '', driver, role, count] = process.argv.slice(2);
 const file = join(folder, 'shop.db');
@@ -12,7 +12,7 @@ const db = driver === 'node:sqlite' ? new DatabaseSync(file) : new Database(file
 const note = (...words: unknown[]) => appendFileSync(join(folder, 'notes'), `${words.join(' ')}\n`);
 const onError = (error: Error) => note('error', error.message);
 // The test's own time limit is shorter. This ends a process whose test was killed.
-globalThis.setTimeout(() => process.exit(2), 300_000).unref();
+systemRuntime.setTimer(300_000, () => process.exit(2));
 
 /** The oracle: the file system refuses a second folder of one name. */
 async function alone(name: string, ...words: unknown[]) {
@@ -20,17 +20,18 @@ async function alone(name: string, ...words: unknown[]) {
   try {
     mkdirSync(mark);
   } catch {
-    return note('error', 'two holders of', name);
+    note('error', 'two holders of', name);
+    return;
   }
   note(name, ...words);
-  await setTimeout(2);
+  await sleep(systemRuntime, 2);
   rmdirSync(mark);
 }
 
 if (role === 'hold') {
   const q = await quorate({ db, onError });
   note('held', (await q.locks.acquire('stock', { leaseMs: 2_000 })).fence);
-  await setTimeout(300_000);
+  await sleep(systemRuntime, 300_000);
 } else if (role === 'lock') {
   await using q = await quorate({ db, onError, start: false });
   for (let turn = 0; turn < Number(count); turn++)

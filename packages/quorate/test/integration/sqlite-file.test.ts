@@ -6,9 +6,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { setTimeout } from 'node:timers/promises';
 import { compiled } from '@quorate/testing';
 import { quorate } from 'quorate';
+import { sleep, systemRuntime } from 'quorate/runtime';
 import { expect, it, onTestFinished } from 'vitest';
 
 const PROGRAM = await compiled(join(import.meta.dirname, 'sqlite-file.fixture.ts'));
@@ -21,12 +21,15 @@ function site() {
   writeFileSync(join(folder, 'notes'), '');
   return {
     file: join(folder, 'shop.db'),
-    start(driver: string, role: string, count = 0) {
+    start: (driver: string, role: string, count = 0) => {
       const child = spawn(process.execPath, [PROGRAM, folder, driver, role, String(count)], {
         stdio: ['ignore', 'inherit', 'inherit'],
       });
       const exit = once(child, 'exit').then(([code]) => code as number | null);
-      onTestFinished(async () => void (child.kill('SIGKILL'), await exit));
+      onTestFinished(async () => {
+        child.kill('SIGKILL');
+        await exit;
+      });
       return { child, exit };
     },
     notes: (kind: string) =>
@@ -60,7 +63,7 @@ it('a process waits for as long as the holder lives, and gets the lock once it i
   await using q = await quorate({ db, start: false });
   await expect.poll(async () => (await q.locks.inspect('stock')).waiting, SOON).toBe(1);
   // Longer than the holder's lease.
-  await setTimeout(3_000);
+  await sleep(systemRuntime, 3_000);
   expect(notes('stock')).toEqual([]);
 
   holder.child.kill('SIGKILL');
