@@ -38,9 +38,7 @@ async function tryCombination({ type, typescript, module, peers }) {
 
   const project = newProject({ type });
   copyFileSync(PROGRAM, join(project, 'program.ts'));
-  // The types of Node have a tag for each version of TypeScript.
-  const nodeTypes = typescript.startsWith('5') ? `ts${typescript}` : '26';
-  const tools = [`typescript@${typescript}`, `@types/node@${nodeTypes}`, '@types/pg@8'];
+  const tools = [`typescript@${typescript}`, '@types/node@26', '@types/pg@8'];
   await install(project, '--engine-strict', ...(await singleTarballs(...PACKAGES)), ...installed, ...tools);
 
   await inProject(project, [
