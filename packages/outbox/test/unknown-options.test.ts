@@ -1,14 +1,21 @@
+import { createLocks } from '@quorate/distributed-lock';
+import { memoryBackend } from '@quorate/distributed-lock/memory';
 import {
+  countMessages,
+  createBatchInbox,
+  createInbox,
   createOutbox,
   createRelay,
   createScheduler,
   createSchedules,
   findMessages,
   findPublished,
+  inboxSchema,
   listDead,
   NonRetryableError,
 } from '@quorate/outbox';
 import { outboxSpy } from '@quorate/outbox/testing';
+import { migrate } from '@quorate/sql';
 import { expect, it } from 'vitest';
 import { virtualDatabase } from './fuzz/virtual-database.js';
 
@@ -64,6 +71,37 @@ it('publishes a delivered, found, dead or kept message again as it is', async ()
   const lists = [delivered, await findMessages(db), await listDead(db), await findPublished(db)];
   expect(lists.map(({ length }) => length)).toEqual([2, 1, 1, 1]);
   expect(await db.transaction((tx) => outbox.publish(tx, lists.flat() as never))).toHaveLength(5);
+});
+
+it('takes a message or a count as the filter of findMessages', async () => {
+  using world = await virtualDatabase(START_MS);
+  const { db, runtime } = world;
+  const messages = ['a', 'b'].map((topic) => ({ topic, payload: 1 }));
+  await db.transaction((tx) => createOutbox({ runtime }).publish(tx, messages));
+  const filters = [...(await findMessages(db)), ...(await countMessages(db))];
+  expect(filters).toHaveLength(4);
+  for (const filter of filters) expect(await findMessages(db, filter)).toMatchObject([{ id: filter.id }]);
+  await expect(findMessages(db, { payload: 1 } as never)).rejects.toMatchObject(
+    refusal('findMessages.payload'),
+  );
+});
+
+it('the transaction of an inbox takes a lease for its signal, and refuses an unknown option', async () => {
+  using world = await virtualDatabase(START_MS);
+  const { db } = world;
+  await migrate(db, inboxSchema);
+  await using locks = createLocks(memoryBackend());
+  const [inbox, batches] = [createInbox({ consumer: 'mailer' }), createBatchInbox({ consumer: 'mailer' })];
+  for (const run of [
+    (options) => inbox.transaction(db, 'one', () => undefined, options),
+    (options) => batches.transaction(db, ['two'], () => undefined, options),
+  ]) {
+    await expect(run({ isolationLevel: 'serializable' })).rejects.toThrow('Inbox.transaction.isolationLevel');
+    const lease = await locks.acquire('a');
+    await run(lease);
+    await lease.release();
+    await expect(run(lease)).rejects.toBe(lease.signal.reason);
+  }
 });
 
 it('rejects a close with an unknown option, and closes nothing', async () => {

@@ -29,7 +29,7 @@ import type { SessionSource } from './session.js';
 import { dropSilentConnections } from './silent-connections.js';
 import { UrgentSource } from './spare-connections.js';
 import { limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
-import { runTransaction } from './transaction.js';
+import { runTransaction, TRANSACTION_OPTIONS } from './transaction.js';
 
 export type { StatementResult };
 
@@ -330,15 +330,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    optionNames('SqlDatabase.transaction', options, {
-      isolation: true,
-      readOnly: true,
-      retry: true,
-      signal: true,
-      statementTimeoutMs: true,
-      idleTimeoutMs: true,
-      urgent: true,
-    });
+    optionNames('SqlDatabase.transaction', options, TRANSACTION_OPTIONS);
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
       : [options.urgent === true ? this.#urgent : this.#share.plainFor(options), work];

@@ -30,6 +30,26 @@ const DEFAULT_RETRY = { retries: 5, minMs: 10, maxMs: 1000 };
 const CALL_GRACE_MS = 250;
 const MAY_NEST = /savepoint|rollback/i;
 
+/** The names of {@link TransactionOptions}. */
+export const TRANSACTION_OPTIONS = {
+  isolation: true,
+  readOnly: true,
+  retry: true,
+  signal: true,
+  statementTimeoutMs: true,
+  idleTimeoutMs: true,
+  urgent: true,
+} as const;
+
+/** Checks the names of a caller's options, and copies them. Spreading a lease would lose its signal, and keep its other members. */
+export function copyTransactionOptions(place: string, given: TransactionOptions): TransactionOptions {
+  optionNames(place, given, TRANSACTION_OPTIONS);
+  const names = Object.keys(TRANSACTION_OPTIONS) as (keyof TransactionOptions)[];
+  return Object.fromEntries(
+    names.filter((name) => given[name] !== undefined).map((name) => [name, given[name]]),
+  );
+}
+
 /** Runs `work` in a transaction, again and again while the server itself rolls it back and retries are left. */
 export async function runTransaction<T>(
   source: SessionSource,

@@ -1,3 +1,4 @@
+import { isObject } from '@quorate/runtime/internal';
 import { choiceOption, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import type { EventDatabase } from '../database/event-database.js';
@@ -9,20 +10,27 @@ import {
 } from '../store-contracts/admin-types.js';
 import { adminStoreOf } from '../stores/stores-of.js';
 
+const FILTER = {
+  id: true,
+  state: true,
+  topic: true,
+  key: true,
+  content: true,
+  withinMs: true,
+  limit: true,
+} as const;
+
+/** Whether this is a message, or a count with the id of one. Either serves as the filter for that message. */
+function isHandedOut(filter: unknown): boolean {
+  return isObject(filter) && 'id' in filter && ('createdAt' in filter || 'atLeast' in filter);
+}
+
 /** Finds messages that are not published, the oldest first. Reads the whole outbox: for people, not for every request. */
 export async function findMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: FindMessagesOptions = {},
 ): Promise<FoundMessage[]> {
-  optionNames('findMessages', options, {
-    id: true,
-    state: true,
-    topic: true,
-    key: true,
-    content: true,
-    withinMs: true,
-    limit: true,
-  });
+  if (!isHandedOut(options)) optionNames('findMessages', options, FILTER);
   const { id, state, topic, key } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);

@@ -2,6 +2,7 @@ import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runt
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@quorate/sql';
 import {
   awaitStandbys,
+  copyTransactionOptions,
   databaseOption,
   DIALECTS,
   ours,
@@ -119,7 +120,8 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
       }),
     async transaction(db, messages, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
-      return inboxTransaction(db, transactionOptions, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
+      const limits = copyTransactionOptions('BatchInbox.transaction', transactionOptions);
+      return inboxTransaction(db, limits, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
     },
   };
 }

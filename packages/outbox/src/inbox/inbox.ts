@@ -10,6 +10,7 @@ import type {
 import {
   awaitStandbys,
   connectionOption,
+  copyTransactionOptions,
   databaseOption,
   DIALECTS,
   isOwnTransaction,
@@ -238,7 +239,8 @@ export function createInbox(options: InboxOptions): Inbox {
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
-      return await inboxTransaction(db, transactionOptions, async (tx) =>
+      const limits = copyTransactionOptions('Inbox.transaction', transactionOptions);
+      return await inboxTransaction(db, limits, async (tx) =>
         finish(await take(own(tx), identity, historyOf(message), () => work(tx))),
       );
     },
