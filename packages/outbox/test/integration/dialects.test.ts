@@ -249,8 +249,9 @@ it.each([
   await using database = await open();
   const { db } = database;
   await migrate(db, { ...outboxSchema, migrations: outboxSchema.migrations.slice(0, 1) });
+  // These tables have no locks of single keys.
   await db.transaction((tx) =>
-    createOutbox().publish(
+    createOutbox({ order: 'insert' }).publish(
       tx,
       [1, 2].map((payload) => ({ topic: 't', key: 'k', payload })),
     ),

@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { inboxSchema, outboxSchemaWith } from '@quorate/outbox';
 import { abortable, deadline, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
@@ -8,7 +9,6 @@ import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { freshDatabase } from '@quorate/testing';
-import Database from 'better-sqlite3';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 
@@ -72,7 +72,8 @@ export async function openMysql(): Promise<AnyOutboxDatabase> {
 export async function openSqlite(): Promise<AnyOutboxDatabase> {
   const folder = await mkdtemp(join(tmpdir(), 'quorate-outbox-'));
   const url = join(folder, 'outbox.db');
-  const client = new Database(url);
+  // Tests run commands in this process, where a second driver would break the locks on the file.
+  const client = new DatabaseSync(url);
   client.exec('pragma journal_mode = wal; pragma synchronous = off');
   return {
     url,

@@ -82,7 +82,7 @@ export function inboxKit(open: Open): void {
     const result = { at: new Date(5), $set: new Set([1n]) };
     const take = (n: number): Promise<unknown> =>
       inbox.transaction(stage.db, '$m', (tx) => stage.subject.note(tx, `n${n}`).then(() => result), {
-        timeoutMs: 50_000,
+        statementTimeoutMs: 50_000,
       });
     const outcomes = await Promise.all(numbers(3).map(take));
     expect(outcomes).toContainEqual({ outcome: 'executed', result });

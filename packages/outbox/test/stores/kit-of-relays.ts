@@ -59,7 +59,7 @@ export function publishKit(open: Open): void {
             await sleep(systemRuntime, 40 - 10 * n);
             lastWords.push(n);
           },
-          { timeoutMs: 50_000 },
+          { statementTimeoutMs: 50_000 },
         ),
       ),
     );
