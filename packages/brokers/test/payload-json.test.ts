@@ -12,8 +12,8 @@ const number = fc.oneof(
   fc.constantFrom('1e400', '10.10', '9007199254740993', '0.0000001', '-0'),
 );
 
-it('a payload keeps the digits of its numbers, also through an envelope', () => {
-  fc.assert(
+it('a payload keeps the digits of its numbers, also through an envelope', async () => {
+  await fc.assert(
     fc.property(number, fc.json(), fc.string(), fc.boolean(), (digits, other, key, isBare) => {
       const payload = isBare ? digits : `{"payload":${other},"z":[${digits}]}`;
       const record = {

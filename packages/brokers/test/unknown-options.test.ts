@@ -5,7 +5,7 @@ import { sqliteDatabase } from '@quorate/sql/sqlite';
 import Database from 'better-sqlite3';
 import { expect, it, onTestFinished } from 'vitest';
 
-const MISTYPED = { drainMS: 0 } as never;
+const MISTYPED = { drainMS: 0 } as object;
 const NEVER = new AbortController().signal;
 const PLACED = {
   id: '1',

@@ -5,8 +5,8 @@ import { fairShare, planLeases } from '../src/core/assignment.js';
 const names = fc.uniqueArray(fc.string({ minLength: 1, maxLength: 8 }), { minLength: 1, maxLength: 20 });
 
 describe('fair share of the partitions', () => {
-  it('adds up to all partitions and differs by one at most', () => {
-    fc.assert(
+  it('adds up to all partitions and differs by one at most', async () => {
+    await fc.assert(
       fc.property(names, fc.integer({ min: 1, max: 1024 }), (relays, partitions) => {
         const shares = relays.map((self) =>
           fairShare(
@@ -21,8 +21,8 @@ describe('fair share of the partitions', () => {
     );
   });
 
-  it('is reached from any distribution in two rounds, and then nothing moves any more', () => {
-    fc.assert(
+  it('is reached from any distribution in two rounds, and then nothing moves any more', async () => {
+    await fc.assert(
       fc.property(
         names,
         fc.array(fc.nat(), { minLength: 1, maxLength: 64 }),
@@ -38,7 +38,7 @@ describe('fair share of the partitions', () => {
           });
           const round = (): number => {
             let moves = 0;
-            const order = [...relays].sort(() => ((turns.next().value as number) % 2 === 0 ? 1 : -1));
+            const order = [...relays].sort(() => (Number(turns.next().value) % 2 === 0 ? 1 : -1));
             for (const self of order) {
               const own = held.get(self) ?? new Set();
               const plan = planLeases({

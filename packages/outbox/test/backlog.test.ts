@@ -7,13 +7,13 @@ import { decodeRecord } from '../src/log/record.js';
 
 const decode = (text: string, seq = 1): Fetched => decodeRecord(text, seq, 0);
 
-it('forgets exactly the transactions before the oldest unfinished message, in whatever order messages finish', () => {
+it('forgets exactly the transactions before the oldest unfinished message, in whatever order messages finish', async () => {
   const step = fc.record({
     messages: fc.nat(3),
     ends: fc.boolean(),
     finish: fc.array(fc.nat(), { maxLength: 4 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { size: 'medium' }), (steps) => {
       const backlog = new Backlog<Fetched, number>();
       const open: { message: Fetched; transaction: number }[] = [];
@@ -31,13 +31,13 @@ it('forgets exactly the transactions before the oldest unfinished message, in wh
   );
 });
 
-it('reads version 1 of a record, and makes a whole message or an error of anything else', () => {
+it('reads version 1 of a record, and makes a whole message or an error of anything else', async () => {
   expect(decode('1{"id":"m","topic":"t","key":"k","headers":{"a":"b"},"payload":[1]}').message).toMatchObject(
     { id: 'm', topic: 't', key: 'k', headers: { a: 'b' }, payload: [1] },
   );
   const field = fc.oneof(fc.string(), fc.jsonValue());
   const record = fc.record({ id: field, topic: field, key: field, headers: field }, { requiredKeys: [] });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         fc.string(),

@@ -123,8 +123,8 @@ describe('order and loss, whatever the publisher does', () => {
     { weight: 1, arbitrary: fc.constant<'throw'>('throw') },
   );
 
-  it.each(['page', 'key', 'apart'] as const)('holds for calls by %s', (callOf) => {
-    fc.assert(
+  it.each(['page', 'key', 'apart'] as const)('holds for calls by %s', async (callOf) => {
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom('a', 'b', 'c', 'd', 'e'), { minLength: 1, maxLength: 60 }),
         fc.array(outcome, { minLength: 1, maxLength: 40 }),

@@ -34,9 +34,9 @@ describe('a message as the table holds it', () => {
     );
   });
 
-  it('holds any JSON value as it was, within its bounds', () => {
+  it('holds any JSON value as it was, within its bounds', async () => {
     const runtime = createVirtualRuntime();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.jsonValue(), (payload) => {
         const json = JSON.stringify(payload);
         const write = () => toRow({ topic: 't', payload }, 'message', runtime, bounds);

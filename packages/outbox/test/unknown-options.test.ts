@@ -1,4 +1,4 @@
-import { createLocks } from '@quorate/distributed-lock';
+import { createLocks, LockClosedError } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import {
   countMessages,
@@ -34,9 +34,9 @@ it('refuses a call with an unknown field in one message, and adds none even if t
     );
     const withTx = { ...plain, tx };
     await expect(outbox.publish(tx, withTx)).rejects.toMatchObject(refusal('message.tx'));
-    await expect(Reflect.apply(outbox.publish, outbox, [tx, plain, { delayMs: 5_000 }])).rejects.toThrow(
-      'its options beside the payload',
-    );
+    await expect(
+      Reflect.apply(outbox.publish.bind(outbox), undefined, [tx, plain, { delayMs: 5_000 }]),
+    ).rejects.toThrow('its options beside the payload');
   });
   expect(await findMessages(db)).toEqual([]);
   await db.transaction((tx) => Promise.all([plain].map(outbox.publish.bind(outbox, tx))));
@@ -90,17 +90,17 @@ it('the transaction of an inbox takes a lease for its signal, and refuses an unk
   using world = await virtualDatabase(START_MS);
   const { db } = world;
   await migrate(db, inboxSchema);
-  await using locks = createLocks(memoryBackend());
   const [inbox, batches] = [createInbox({ consumer: 'mailer' }), createBatchInbox({ consumer: 'mailer' })];
   for (const run of [
     (options) => inbox.transaction(db, 'one', () => undefined, options),
     (options) => batches.transaction(db, ['two'], () => undefined, options),
   ]) {
     await expect(run({ isolationLevel: 'serializable' })).rejects.toThrow('Inbox.transaction.isolationLevel');
+    await using locks = createLocks(memoryBackend());
     const lease = await locks.acquire('a');
     await run(lease);
-    await lease.release();
-    await expect(run(lease)).rejects.toBe(lease.signal.reason);
+    await locks.close({ drainMs: 0 });
+    await expect(run(lease)).rejects.toThrow(LockClosedError);
   }
 });
 
@@ -110,7 +110,7 @@ it('rejects a close with an unknown option, and closes nothing', async () => {
   await using relay = createRelay({ db, runtime, publish: { t: () => undefined } });
   await using scheduler = createScheduler({ db, runtime, jobs: {} });
   await using schedules = createSchedules({ db, runtime, outbox: createOutbox({ runtime }) });
-  const mistyped = { drainMS: 0 } as never;
+  const mistyped = { drainMS: 0 } as object;
   await expect(relay.close(mistyped)).rejects.toMatchObject(refusal('Relay.close.drainMS'));
   await expect(scheduler.close(mistyped)).rejects.toMatchObject(refusal('Scheduler.close.drainMS'));
   await expect(schedules.close(mistyped)).rejects.toMatchObject(refusal('Schedules.close.drainMS'));

@@ -26,8 +26,8 @@ describe.each<Dialect>(['postgres', 'mysql'])('%s', (dialect) => {
     unit: fc.constantFrom('a', 'é', '"', '`', '.', "'", '\\', ';', ' ', '-', '\n', '𝄞', '\0'),
   });
 
-  test('what is quoted is read back as it was, or refused', () => {
-    fc.assert(
+  test('what is quoted is read back as it was, or refused', async () => {
+    await fc.assert(
       fc.property(fc.tuple(name, name), (path) => {
         let quoted: string;
         try {

@@ -53,10 +53,10 @@ test('decodes each kind of message', () => {
   });
 });
 
-test('whatever bytes come, they are a message or a MalformedMessageError', () => {
+test('whatever bytes come, they are a message or a MalformedMessageError', async () => {
   const known = fc.constantFrom(...Object.values(messages));
   const flips = fc.array(fc.tuple(fc.nat(60), fc.nat(255)), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(known, flips, fc.nat(60), (valid, changes, cut) => {
       const bytes = Buffer.from(valid);
       for (const [at, value] of changes) if (at < bytes.length) bytes[at] = value;

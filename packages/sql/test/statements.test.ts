@@ -46,8 +46,8 @@ describe.each<Dialect>(['postgres', 'mysql'])('%s', (dialect) => {
     .array(fc.constantFrom(...pieces), { minLength: 1, maxLength: 6 })
     .map((words) => words.join(' '));
 
-  test('statements that were joined are found again', () => {
-    fc.assert(
+  test('statements that were joined are found again', async () => {
+    await fc.assert(
       fc.property(
         fc.array(statement),
         fc.constantFrom(';', ' ;\n', ';;', '; -- ;\n'),
@@ -59,8 +59,8 @@ describe.each<Dialect>(['postgres', 'mysql'])('%s', (dialect) => {
     );
   });
 
-  test('any text is split or refused, in time that grows with its length', () => {
-    fc.assert(
+  test('any text is split or refused, in time that grows with its length', async () => {
+    await fc.assert(
       fc.property(
         fc.string({
           unit: fc.constantFrom("'", ';', '"', '$', '`', '-', '/', '*', '#', '\\', '\n', ' ', 'a', 'E'),

@@ -317,9 +317,9 @@ describe('any bytes', () => {
     ]);
   const expected = seen(readerOf(whole));
 
-  it('give the same entries however they are cut', () => {
+  it('give the same entries however they are cut', async () => {
     expect(expected).toHaveLength(14);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.nat(60), { maxLength: 200, size: 'max' }), (lengths) => {
         const reader = readerOf(Buffer.alloc(0));
         let at = 0;
@@ -350,7 +350,7 @@ describe('any bytes', () => {
     }
   });
 
-  it('behind valid checksums are read or refused as damaged', () => {
+  it('behind valid checksums are read or refused as damaged', async () => {
     const edit = fc.record({
       event: fc.noBias(fc.nat(events.length - 1)),
       at: fc.noBias(fc.nat(200)),
@@ -360,7 +360,7 @@ describe('any bytes', () => {
         freq: 2,
       }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(edit, { minLength: 1, maxLength: 3 }), (edits) => {
         const edited = [...events];
         for (const { event, at, removed, added, type } of edits) {
@@ -383,8 +383,8 @@ describe('any bytes', () => {
     );
   });
 
-  it("have zlib's checksum", () => {
-    fc.assert(
+  it("have zlib's checksum", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300, size: 'max' }), (bytes) => {
         expect(crc32(bytesOf([1], Buffer.from(bytes), [2]), 1, bytes.length + 1)).toBe(zlibCrc32(bytes));
       }),

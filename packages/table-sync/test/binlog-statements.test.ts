@@ -99,11 +99,11 @@ it("reads a statement with its session's settings", () => {
   expect(effect(Buffer.from('truncate é', 'latin1'))).toBe('unreadable');
 });
 
-it('finds a table by any name, among any comments', () => {
+it('finds a table by any name, among any comments', async () => {
   const noise = fc.string({
     unit: fc.constantFrom(...Array.from('\'"`\\#-/*!\n .,;(é'), ' rename x ', ' table y '),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(noise, noise, (name, other) => {
       const comment = `/* ${other.replaceAll('/', '')} */ -- ${other.replaceAll('\n', '')}\n`;
       const quoted = `\`${name.replaceAll('`', '``')}\``;
@@ -115,7 +115,7 @@ it('finds a table by any name, among any comments', () => {
   );
 });
 
-it('ends on any text, and throws only its own error', () => {
+it('ends on any text, and throws only its own error', async () => {
   const words =
     'set statement for create alter drop rename truncate update table index if on to mysql t foreign key references using';
   const piece = fc.constantFrom(
@@ -126,7 +126,7 @@ it('ends on any text, and throws only its own error', () => {
     '*/',
     '-- ',
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: piece, maxLength: 20, size: 'max' }), (text) => {
       effect(text);
       hashedKeysOf(text);

@@ -121,8 +121,8 @@ it('reads version 1 of a frame, and refuses other bytes before the target sees t
   expect(target.changes).toEqual([{ key: 'k', version: 7n, row: { at: new Date(5) } }]);
 });
 
-it('merging by version ends at the newest change, in any order and with any repetition', () => {
-  fc.assert(
+it('merging by version ends at the newest change, in any order and with any repetition', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(9), { minLength: 1 }), (versions) => {
       const changes = versions.map((version) => ({ key: 'k', version, row: { version } }));
       const { writes } = mergeChanges([], changes);

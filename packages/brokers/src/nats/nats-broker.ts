@@ -206,7 +206,7 @@ export function natsBroker<T extends object = Topics>(
     },
     declare,
     consume(request) {
-      const { topics, group, ordered, failed } = request;
+      const { topics, group, ordered } = request;
       const port = natsMember(request, {
         runtime,
         leaseMs,

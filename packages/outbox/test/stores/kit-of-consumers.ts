@@ -81,9 +81,7 @@ export function inboxKit(open: Open): void {
     const inbox = stage.inbox({ consumer: '$c' });
     const result = { at: new Date(5), $set: new Set([1n]) };
     const take = (n: number): Promise<unknown> =>
-      inbox.transaction(stage.db, '$m', (tx) => stage.subject.note(tx, `n${n}`).then(() => result), {
-        statementTimeoutMs: 50_000,
-      });
+      inbox.transaction(stage.db, '$m', (tx) => stage.subject.note(tx, `n${n}`).then(() => result));
     const outcomes = await Promise.all(numbers(3).map(take));
     expect(outcomes).toContainEqual({ outcome: 'executed', result });
     expect(outcomes).toContainEqual({ outcome: 'duplicate', result });

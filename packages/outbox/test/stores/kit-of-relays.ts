@@ -53,14 +53,11 @@ export function publishKit(open: Open): void {
     const lastWords: number[] = [];
     await Promise.all(
       numbers(4).map((n) =>
-        stage.db.transaction(
-          async (tx) => {
-            await stage.outbox().publish(tx, { topic: 'plain', key: 'p', payload: n });
-            await sleep(systemRuntime, 40 - 10 * n);
-            lastWords.push(n);
-          },
-          { statementTimeoutMs: 50_000 },
-        ),
+        stage.db.transaction(async (tx) => {
+          await stage.outbox().publish(tx, { topic: 'plain', key: 'p', payload: n });
+          await sleep(systemRuntime, 40 - 10 * n);
+          lastWords.push(n);
+        }),
       ),
     );
     expect(await stage.drain()).toEqual(lastWords);
