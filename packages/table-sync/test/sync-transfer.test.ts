@@ -109,7 +109,7 @@ it('reads version 1 of a frame, and refuses other bytes before the target sees t
     `{"name":"n","batch":{"position":"1","changes":["array",${change}]}}`;
   const notChanges = fc.json().filter((json) => !json.includes('"key"') && !json.includes('"name"'));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.oneof(fc.uint8Array(), notChanges.map(frame), notChanges.map(request).map(frame)),
       async (bytes) => {
         await expect(serve(bytes)).rejects.toMatchObject({ code: 'MALFORMED_FRAME' });

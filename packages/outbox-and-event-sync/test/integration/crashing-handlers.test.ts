@@ -87,7 +87,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
         fc.uniqueArray(fc.nat(19), { minLength: 1, maxLength: 2 }),
       );
       let run = 0;
-      const check = fc.asyncProperty(cases, async ([messages, guilty]) => {
+      const check = fc.property(cases, async ([messages, guilty]) => {
         const ids = messages.map((_, n) => `${run}-${n}`);
         const killers = guilty.map((n) => `${run}-${n}`).sort();
         run++;

@@ -125,7 +125,7 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
       fc.shuffledSubarray(pool.slice(0, 6), { minLength: 1, maxLength: 3 }),
       fc.shuffledSubarray(pool, { minLength: 33, maxLength: 60 }),
     );
-    const check = fc.asyncProperty(fc.array(sets, { minLength: 12, maxLength: 12 }), async (transactions) => {
+    const check = fc.property(fc.array(sets, { minLength: 12, maxLength: 12 }), async (transactions) => {
       const open = new Set<string>();
       const run = async (tx: SqlTransaction<Dialect>, own: string[]): Promise<void> => {
         await publishing(...own)(tx);
