@@ -53,6 +53,8 @@ export async function startRegistry() {
       // If a shared store has a tarball already, pnpm writes a lock file without its hash, and then refuses that file.
       '--store-dir=.store',
       `--cache-dir=${join(home, 'cache')}`,
+      // Otherwise pnpm only warns of a peer outside its range.
+      '--config.strict-peer-dependencies=true',
     ],
   };
   /** Only our scope comes from this registry. Libraries come from the usual one. */
@@ -82,8 +84,6 @@ export async function startRegistry() {
     project(manager) {
       const folder = newProject();
       const lines = [scope, 'ignore-scripts=true', 'audit=false', 'fund=false', 'update-notifier=false'];
-      // Otherwise pnpm only warns of a peer outside its range.
-      if (manager === 'pnpm') lines.push('strict-peer-dependencies=true');
       writeFileSync(join(folder, '.npmrc'), lines.join('\n'));
       return { folder, add: (...specs) => inProject(folder, [...managers[manager], 'add', ...specs]) };
     },
