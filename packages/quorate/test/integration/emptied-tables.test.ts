@@ -6,7 +6,6 @@ import { followerSchema } from '@quorate/atomic-commit/ordered-log';
 import { postgresBroker, queueSchema } from '@quorate/brokers/postgres';
 import { configSchema, postgresBackend } from '@quorate/config-and-naming/postgres';
 import { createLocks, type LockBackend } from '@quorate/distributed-lock';
-import { memoryBackend } from '@quorate/distributed-lock/memory';
 import { leaseRowBackend, lockSchema, sessionLockBackend } from '@quorate/distributed-lock/postgres';
 import { sqlLogSchema } from '@quorate/durable-log/sql';
 import { idempotencySchema } from '@quorate/http';
