@@ -7,10 +7,13 @@ import { loadSaved, read, storesOf, write } from './golden.js';
 const [action, release, folder = '', ...names] = process.argv.slice(2);
 const redis = await isolated('redis');
 const options = { redisUrl: redis.url };
+const isReverse = action === 'read' || process.env['GOLDEN_REVERSE'] !== undefined;
 let failures = 0;
 for (const store of storesOf(release)) {
   const file = join(folder, `${store.name}.json`);
   if (names.length > 0 && !names.some((name) => store.name.startsWith(name))) continue;
+  // Answers are not stored, and today's may have fields that the release lacks.
+  if (isReverse && store.name.startsWith('answers-of-')) continue;
   // Golden data is never written again.
   if (action === 'write' && existsSync(file)) continue;
   try {
