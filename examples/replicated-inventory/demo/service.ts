@@ -1,5 +1,4 @@
 // One service: sells articles from a stock that it shares with the others, and keeps its own copy.
-import { once } from 'node:events';
 import { ReplicationError } from '@quorate/replication-adapters';
 import { sqlStore } from '@quorate/replication-adapters/sql';
 import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
@@ -12,7 +11,7 @@ import type { Command, Report, Start, Task } from './protocol.ts';
 import { listReservations, release, reserve } from '../src/reservations.ts';
 import { openShelves } from '../src/shelves.ts';
 
-const [settings] = (await once(process, 'message')) as [Start];
+const settings = (await new Promise((resolve) => process.once('message', resolve))) as Start;
 const { self, clusterId, secret } = settings;
 const report = (message: Report, sent = (): void => undefined): void => {
   // Without a callback, the end of the demo would be an uncaught error here.

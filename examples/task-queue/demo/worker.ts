@@ -1,5 +1,4 @@
 // A process with one worker. The store of tasks is in its parent.
-import { once } from 'node:events';
 import { createLocks } from '@quorate/distributed-lock';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { endWithParent } from '@quorate/testing/child';
@@ -43,8 +42,7 @@ const locks = createLocks(backend, {
 
 async function ask(question: Question): Promise<Answer> {
   process.send?.(question);
-  const [answer] = (await once(process, 'message')) as [Answer];
-  return answer;
+  return (await new Promise((resolve) => process.once('message', resolve))) as Answer;
 }
 
 endWithParent();
