@@ -140,8 +140,8 @@ describe('the format of decisions', () => {
     expect(decodeDecision(complete)).toEqual({ kind: 'complete', ids: ['quorate/a/1-0'] });
   });
 
-  it('gives back what was written, and refuses everything else with an error of its own', () => {
-    fc.assert(
+  it('gives back what was written, and refuses everything else with an error of its own', async () => {
+    await fc.assert(
       fc.property(
         text,
         fc.dictionary(text, text),
@@ -151,7 +151,7 @@ describe('the format of decisions', () => {
         },
       ),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
         try {
           const record = decodeDecision(bytes);

@@ -161,8 +161,8 @@ describe('the state of the log', () => {
     writes: pair(fc.option(fc.string(), { nil: undefined })),
   });
 
-  it('survives its formats, and goes on the same way afterwards', () => {
-    fc.assert(
+  it('survives its formats, and goes on the same way afterwards', async () => {
+    await fc.assert(
       fc.property(fc.array(intention), fc.array(intention), (before, after) => {
         const one = new LogState();
         for (const [index, each] of before.entries())
@@ -177,8 +177,8 @@ describe('the state of the log', () => {
     );
   });
 
-  it('refuses hostile bytes with an error of its own', () => {
-    fc.assert(
+  it('refuses hostile bytes with an error of its own', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         for (const decode of [decodeIntention, decodeState]) {
           try {

@@ -64,15 +64,15 @@ describe('bytes in the log', () => {
     }
   });
 
-  it('are refused with an error if they are anything else', () => {
+  it('are refused with an error if they are anything else', async () => {
     const machine = new ConfigMachine();
     const judge = (given: Uint8Array): void => {
       expect(() => {
         machine.check(given);
       }).toThrow(/./);
     };
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), judge));
-    fc.assert(fc.property(fc.json(), (text) => judge(bytes(text))));
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), judge));
+    await fc.assert(fc.property(fc.json(), (text) => judge(bytes(text))));
     const wrong = [
       { type: 'publish' },
       { type: 'publish', writes: [null] },

@@ -32,7 +32,7 @@ export const parts = {
  * Checks that messages survive encoding and decoding, and that random, truncated or altered bytes are either decoded or
  * refused with `MalformedBytesError`.
  */
-export function checkCodec<M>(codec: MessageCodec<M>, message: fc.Arbitrary<M>): void {
+export async function checkCodec<M>(codec: MessageCodec<M>, message: fc.Arbitrary<M>): Promise<void> {
   const refusedOrRead = (bytes: Uint8Array): void => {
     try {
       codec.decode(bytes);
@@ -40,7 +40,7 @@ export function checkCodec<M>(codec: MessageCodec<M>, message: fc.Arbitrary<M>):
       assert.ok(error instanceof MalformedBytesError, String(error));
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(message, fc.nat(), fc.nat(255), (one, at, value) => {
       const bytes = codec.encode(one);
       assert.deepEqual(plain(codec.decode(bytes)), plain(one));
@@ -50,7 +50,7 @@ export function checkCodec<M>(codec: MessageCodec<M>, message: fc.Arbitrary<M>):
     }),
     { numRuns: RUNS },
   );
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead), { numRuns: RUNS });
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead), { numRuns: RUNS });
 }
 
 /** A message with arrays of numbers for bytes, so that it compares by value and can be written as JSON. */

@@ -29,8 +29,8 @@ describe('CRC-32C', () => {
     ]).toEqual([0x8a9136aa, 0x62a8ab43, 0x46dd794e, 0x113fdb5c, 0xd9963a56, 0xe3069283]);
   });
 
-  it('goes on from the checksum of what came before', () => {
-    fc.assert(
+  it('goes on from the checksum of what came before', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(200), (bytes, cut) => {
         const at = Math.min(cut, bytes.length);
         expect(crc32c(bytes, at, bytes.length, crc32c(bytes, 0, at))).toBe(crc32c(bytes));
@@ -64,8 +64,8 @@ describe('a record', () => {
     ],
   };
 
-  it('is found intact as it was written, and with no other seed', () => {
-    fc.assert(
+  it('is found intact as it was written, and with no other seed', async () => {
+    await fc.assert(
       fc.property(fc.array(entryArbitrary, { maxLength: 4 }), fc.nat(), (entries, salt) => {
         const bytes = encode({ ...content, entries }, salt);
         expect(scanRecord(bytes, 0, bytes.length, salt)).toMatchObject({
@@ -91,8 +91,8 @@ describe('a record', () => {
     for (let size = 0; size < length; size++) expect(scanRecord(bytes, 0, size, 9)).toBeUndefined();
   });
 
-  it('is looked for in any bytes without a throw', () => {
-    fc.assert(
+  it('is looked for in any bytes without a throw', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
         expect(scanSegment(Buffer.from(bytes), 1, 1).records).toEqual([]);
         expect(typeof decodeSegmentHeader(Buffer.from(bytes))).toBe('string');

@@ -37,8 +37,8 @@ function partitionsOf(placement: Partitioned): Map<string, number> {
 }
 
 describe('partitions with bounded loads', () => {
-  it('never give a node more than the bound of the paper', () => {
-    fc.assert(
+  it('never give a node more than the bound of the paper', async () => {
+    await fc.assert(
       fc.property(weights, loadFactors, fc.constantFrom(1, 16, 128, 512), (list, loadFactor, partitions) => {
         const inner = createRing(nodesOf(list), { pointsPerWeight: 20 });
         const placement = createPartitioned(inner, { partitions, loadFactor });
@@ -118,40 +118,43 @@ describe('keys with bounded loads', () => {
   it.each([
     ['ring', createRing],
     ['rendezvous', createRendezvous],
-  ] as const)('never load a node of a %s beyond the bound, and stay where they prefer to be', (_, create) => {
-    const commands = fc.array(fc.tuple(fc.boolean(), fc.nat(40)), { maxLength: 120 });
-    fc.assert(
-      fc.property(weights, loadFactors, commands, (list, loadFactor, history) => {
-        if (list.every((weight) => weight === 0)) return;
-        const bounded = createBoundedKeys(create(nodesOf(list)), { loadFactor });
-        const places = new Map<string, string>();
-        for (const [add, which] of history) {
-          const key = `k${String(which)}`;
-          let moves;
-          if (add) {
-            const { node, moved } = bounded.assign(key);
-            moves = moved;
-            expect(moves.map((move) => move.key)).not.toContain(key);
-            if (!places.has(key)) places.set(key, node ?? '');
-          } else {
-            moves = bounded.release(key);
-            places.delete(key);
+  ] as const)(
+    'never load a node of a %s beyond the bound, and stay where they prefer to be',
+    async (_, create) => {
+      const commands = fc.array(fc.tuple(fc.boolean(), fc.nat(40)), { maxLength: 120 });
+      await fc.assert(
+        fc.property(weights, loadFactors, commands, (list, loadFactor, history) => {
+          if (list.every((weight) => weight === 0)) return;
+          const bounded = createBoundedKeys(create(nodesOf(list)), { loadFactor });
+          const places = new Map<string, string>();
+          for (const [add, which] of history) {
+            const key = `k${String(which)}`;
+            let moves;
+            if (add) {
+              const { node, moved } = bounded.assign(key);
+              moves = moved;
+              expect(moves.map((move) => move.key)).not.toContain(key);
+              if (!places.has(key)) places.set(key, node ?? '');
+            } else {
+              moves = bounded.release(key);
+              places.delete(key);
+            }
+            // The moves that are told are the moves that happened.
+            for (const { key: moved, from, to } of moves) {
+              expect(places.get(moved)).toBe(from);
+              places.set(moved, to);
+            }
+            for (const [one, place] of places) expect(bounded.get(one)).toBe(place);
+            check(bounded, list, new Set(places.keys()));
           }
-          // The moves that are told are the moves that happened.
-          for (const { key: moved, from, to } of moves) {
-            expect(places.get(moved)).toBe(from);
-            places.set(moved, to);
-          }
-          for (const [one, place] of places) expect(bounded.get(one)).toBe(place);
-          check(bounded, list, new Set(places.keys()));
-        }
-      }),
-      { numRuns: 60 },
-    );
-  });
+        }),
+        { numRuns: 60 },
+      );
+    },
+  );
 
-  it('switch to another placement and report the moved keys', () => {
-    fc.assert(
+  it('switch to another placement and report the moved keys', async () => {
+    await fc.assert(
       fc.property(weights, weights, fc.integer({ min: 0, max: 80 }), (first, second, count) => {
         if ([first, second].some((list) => list.every((weight) => weight === 0))) return;
         const bounded = createBoundedKeys(createRing(nodesOf(first)));

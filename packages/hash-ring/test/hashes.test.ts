@@ -108,8 +108,8 @@ describe('md5', () => {
 });
 
 describe.each([xxh32, murmur3, fnv1a, md5])('$name', (hash) => {
-  it('hashes a string as the UTF-8 of the string', () => {
-    fc.assert(
+  it('hashes a string as the UTF-8 of the string', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 80 }), fc.nat(0xffffffff), (text, seed) => {
         expect(hash.string(text, seed)).toBe(hash.bytes(bytesOf(text), seed));
       }),
@@ -122,8 +122,8 @@ describe.each([xxh32, murmur3, fnv1a, md5])('$name', (hash) => {
     }
   });
 
-  it('gives unsigned integers of 32 bits', () => {
-    fc.assert(
+  it('gives unsigned integers of 32 bits', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(0xffffffff), (bytes, seed) => {
         const value = hash.bytes(bytes, seed);
         expect(value >>> 0).toBe(value);

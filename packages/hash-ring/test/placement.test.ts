@@ -21,8 +21,8 @@ describe.each(strategies)('$name', (strategy) => {
     expect(empty.with({ add: ['a'] }).get('key')).toBe('a');
   });
 
-  it('gives the same answers and the same checksum for the same members in any order', () => {
-    fc.assert(
+  it('gives the same answers and the same checksum for the same members in any order', async () => {
+    await fc.assert(
       fc.property(
         ids.chain((list) =>
           fc.tuple(fc.constant(list), fc.shuffledSubarray(list, { minLength: list.length })),
@@ -38,8 +38,8 @@ describe.each(strategies)('$name', (strategy) => {
     );
   });
 
-  it('lists distinct nodes, the owner first, and all of them when asked for more than there are', () => {
-    fc.assert(
+  it('lists distinct nodes, the owner first, and all of them when asked for more than there are', async () => {
+    await fc.assert(
       fc.property(ids, fc.integer({ min: 0, max: 15 }), (list, n) => {
         const placement = create(list);
         for (const key of KEYS.slice(0, 40)) {
@@ -64,8 +64,8 @@ describe.each(strategies)('$name', (strategy) => {
     }
   });
 
-  it('puts no two replicas in one zone while there are zones left, and then fills up evenly', () => {
-    fc.assert(
+  it('puts no two replicas in one zone while there are zones left, and then fills up evenly', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom('z1', 'z2', 'z3', undefined), { minLength: 1, maxLength: 10 }),
         fc.integer({ min: 1, max: 6 }),
@@ -117,8 +117,8 @@ describe.each(strategies)('$name', (strategy) => {
   });
 
   if (strategy.leastOnAdd)
-    it('moves keys only to the node that is added', () => {
-      fc.assert(
+    it('moves keys only to the node that is added', async () => {
+      await fc.assert(
         fc.property(ids, (list) => {
           const before = create(list);
           const after = before.with({ add: ['the-new-one'] });
@@ -132,8 +132,8 @@ describe.each(strategies)('$name', (strategy) => {
     });
 
   if (strategy.leastOnRemove)
-    it('moves only the keys of the node that is removed', () => {
-      fc.assert(
+    it('moves only the keys of the node that is removed', async () => {
+      await fc.assert(
         fc.property(ids, fc.nat(), (list, which) => {
           const gone = list[which % list.length] ?? '';
           const before = create(list);
@@ -148,8 +148,8 @@ describe.each(strategies)('$name', (strategy) => {
     });
 
   if (strategy.leastForReplicas)
-    it('replaces the removed node in lists of replicas and nothing else', () => {
-      fc.assert(
+    it('replaces the removed node in lists of replicas and nothing else', async () => {
+      await fc.assert(
         fc.property(ids, fc.nat(), (list, which) => {
           const gone = list[which % list.length] ?? '';
           const before = create(list);
@@ -164,8 +164,8 @@ describe.each(strategies)('$name', (strategy) => {
     });
 
   if (strategy.historyFree)
-    it('is the same whether members were there from the start or came and went', () => {
-      fc.assert(
+    it('is the same whether members were there from the start or came and went', async () => {
+      await fc.assert(
         fc.property(ids, ids, (first, second) => {
           const incremental = create(first).with({
             remove: first.slice(1),
@@ -200,8 +200,8 @@ describe.each(strategies)('$name', (strategy) => {
     expect(create(['a', 'b'], { epoch: 9 }).checksum).toBe(plain.checksum);
   });
 
-  it('survives a snapshot, history included', () => {
-    fc.assert(
+  it('survives a snapshot, history included', async () => {
+    await fc.assert(
       fc.property(ids, (list) => {
         const spec = list.map((id, i) => ({ id, zone: `z${String(i % 3)}`, rack: 'r' }));
         const gone = list.slice(0, Math.floor(list.length / 2));
@@ -232,8 +232,8 @@ describe.each(strategies)('$name', (strategy) => {
     expect(() => decode(Uint8Array.of(...bytes, 0))).toThrow(MalformedBytesError);
   });
 
-  it('refuses garbage', () => {
-    fc.assert(
+  it('refuses garbage', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => {
         expect(() => decode(garbage)).toThrow(MalformedBytesError);
       }),

@@ -37,8 +37,8 @@ const ranged = strategies.filter((strategy) => strategy.ranged);
 describe('plan', () => {
   it.each(ranged.map((strategy) => [strategy.name, strategy] as const))(
     'of %s brings every key where the placement after has it, and moves nothing else',
-    (_, strategy) => {
-      fc.assert(
+    async (_, strategy) => {
+      await fc.assert(
         fc.property(
           ids,
           ids,

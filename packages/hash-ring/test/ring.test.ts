@@ -23,8 +23,8 @@ const coarse: HashFunction = {
 const tied: HashFunction = { ...coarse, string: (text, seed) => coarse.string(text, seed) >>> 0 };
 
 describe('ring', () => {
-  it('gives every key to the first point at or after its token, as a plain search does', () => {
-    fc.assert(
+  it('gives every key to the first point at or after its token, as a plain search does', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.integer({ min: 1, max: 60 }), fc.double({ min: 0, max: 4, noNaN: true })), {
           minLength: 1,
@@ -67,11 +67,11 @@ describe('ring', () => {
     expect(grown.checksum).toBe(direct.checksum);
   });
 
-  it('stays equal to a ring built anew over a long random history', () => {
+  it('stays equal to a ring built anew over a long random history', async () => {
     const commands = fc.array(fc.tuple(fc.nat(15), fc.double({ min: 0, max: 3, noNaN: true })), {
       maxLength: 40,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(commands, (history) => {
         const members = new Map<string, number>();
         let ring = createRing([], { pointsPerWeight: 12 });

@@ -47,8 +47,8 @@ describe('jump', () => {
     expect(jumpHash(0, key, buckets)).toBe(expected);
   });
 
-  it('agrees with 64-bit arithmetic', () => {
-    fc.assert(
+  it('agrees with 64-bit arithmetic', async () => {
+    await fc.assert(
       fc.property(
         fc.nat(0xffffffff),
         fc.nat(0xffffffff),
@@ -88,8 +88,8 @@ describe('anchor', () => {
     expect(back.checksum).toBe(before.checksum);
   });
 
-  it('moves the least over any history of leaving and joining', () => {
-    fc.assert(
+  it('moves the least over any history of leaving and joining', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(19), { minLength: 1, maxLength: 60 }), (history) => {
         const keys = MANY.slice(0, 200);
         let anchor = createAnchor(TEN, { capacity: 20 });

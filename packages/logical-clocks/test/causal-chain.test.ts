@@ -42,8 +42,8 @@ const SHOP = [
 ];
 
 describe('mergeEvents', () => {
-  it('puts every event after its causes, and does not depend on the order of the input', () => {
-    fc.assert(
+  it('puts every event after its causes, and does not depend on the order of the input', async () => {
+    await fc.assert(
       fc.property(history(), fc.integer(), fc.nat(30), (events, seed, half) => {
         const random = seededRandom(seed);
         const ordered = mergeEvents(events);
@@ -86,8 +86,8 @@ describe('mergeEvents', () => {
 });
 
 describe('causalChain', () => {
-  it('has the links of the transitive reduction: they say all of happened-before, and none is superfluous', () => {
-    fc.assert(
+  it('has the links of the transitive reduction: they say all of happened-before, and none is superfluous', async () => {
+    await fc.assert(
       fc.property(history(), (events) => {
         const { links } = causalChain(events);
         const reach = (pairs: typeof links) => {
@@ -157,8 +157,8 @@ describe('drawings', () => {
     expect(drawn.match(/class="event"/g)).toHaveLength(SHOP.length);
   });
 
-  it('let no payload or node id out of its place in the SVG', () => {
-    fc.assert(
+  it('let no payload or node id out of its place in the SVG', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (words) => {
         const svg = toSvg(causalChain([event('<&">', 1, 1, {}, words)]), { title: words });
         // The remaining text has no markup.

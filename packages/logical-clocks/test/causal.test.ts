@@ -32,8 +32,8 @@ const names = (events: readonly CausalEvent<string>[]) => events.map(({ payload 
 const settled = () => new Promise((resolve) => setImmediate(resolve));
 
 describe('causal inbox', () => {
-  it('delivers every event once and after its causes, however the events arrive', () => {
-    fc.assert(
+  it('delivers every event once and after its causes, however the events arrive', async () => {
+    await fc.assert(
       fc.property(history(), fc.integer(), (events, seed) => {
         const inbox = createCausalInbox<number>({ maxBuffered: events.length });
         const arrivals = shuffled([...events, ...events.slice(0, 5)], seededRandom(seed));
@@ -50,8 +50,8 @@ describe('causal inbox', () => {
     );
   });
 
-  it('reports exactly the events that are absent, so that fetching them releases all', () => {
-    fc.assert(
+  it('reports exactly the events that are absent, so that fetching them releases all', async () => {
+    await fc.assert(
       fc.property(history(), fc.integer(), (events, seed) => {
         const random = seededRandom(seed);
         const inbox = createCausalInbox<number>({ maxBuffered: events.length });
@@ -280,8 +280,8 @@ describe('encoding of an event', () => {
   const write = (value: number) => Uint8Array.of(value);
   const read = (bytes: Uint8Array) => bytes[0] ?? 0;
 
-  it('survives encoding and decoding, and refuses garbage', () => {
-    fc.assert(
+  it('survives encoding and decoding, and refuses garbage', async () => {
+    await fc.assert(
       fc.property(history(), fc.nat(), fc.nat(255), (events, at, byte) => {
         const one = item(events, events.length - 1);
         const bytes = encodeEvent(one, write);

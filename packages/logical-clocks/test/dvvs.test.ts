@@ -79,8 +79,8 @@ function run(list: readonly Step[]): { sets: Dvvs<number>[]; histories: History[
 const sorted = (values: Iterable<number>): number[] => [...values].sort((a, b) => a - b);
 
 describe('dotted version vector set', () => {
-  it('has exactly the siblings that plain causal histories have: no lost write, no false conflict', () => {
-    fc.assert(
+  it('has exactly the siblings that plain causal histories have: no lost write, no false conflict', async () => {
+    await fc.assert(
       fc.property(steps, (list) => {
         const { sets, histories } = run(list);
         sets.forEach((set, at) => {
@@ -94,9 +94,9 @@ describe('dotted version vector set', () => {
     );
   });
 
-  it('syncs as a join: commutative, associative, idempotent', () => {
+  it('syncs as a join: commutative, associative, idempotent', async () => {
     const show = (set: Dvvs<number>) => ({ context: set.context.toJSON(), siblings: set.siblings });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (list) => {
         const [a, b, c] = run(list).sets as [Dvvs<number>, Dvvs<number>, Dvvs<number>];
         expect(show(a.sync(b))).toEqual(show(b.sync(a)));
@@ -139,10 +139,10 @@ describe('dotted version vector set', () => {
     expect(() => Dvvs.empty<number>().write(VersionVector.empty, 1, '')).toThrow(InvalidOptionError);
   });
 
-  it('survives its encoding and refuses garbage', () => {
+  it('survives its encoding and refuses garbage', async () => {
     const write = (value: number) => Uint8Array.of(value);
     const read = (bytes: Uint8Array) => bytes[0] ?? 0;
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.nat(), fc.nat(255), (list, at, byte) => {
         const [set] = run(list).sets as [Dvvs<number>];
         const bytes = set.encode(write);

@@ -41,8 +41,8 @@ const times: fc.Arbitrary<Hlc> = fc.record({
 });
 
 describe('hybrid logical clock', () => {
-  it('orders events as happened-before does, and is never behind its wall clock, whatever the wall clocks do', () => {
-    fc.assert(
+  it('orders events as happened-before does, and is never behind its wall clock, whatever the wall clocks do', async () => {
+    await fc.assert(
       fc.property(
         executions(),
         fc.array(fc.integer({ min: 990, max: 1010 }), { minLength: 40, maxLength: 40 }),
@@ -149,8 +149,8 @@ describe('hybrid logical clock', () => {
 });
 
 describe('encodings of a hybrid logical time', () => {
-  it('compare, as bytes and as text, exactly like the times', () => {
-    fc.assert(
+  it('compare, as bytes and as text, exactly like the times', async () => {
+    await fc.assert(
       fc.property(times, times, (a, b) => {
         const order = Math.sign(compareHlc(a, b));
         expect(Buffer.compare(encodeHlc(a), encodeHlc(b))).toBe(order);
@@ -164,8 +164,8 @@ describe('encodings of a hybrid logical time', () => {
     );
   });
 
-  it('survive encoding and decoding', () => {
-    fc.assert(
+  it('survive encoding and decoding', async () => {
+    await fc.assert(
       fc.property(times, (time) => {
         expect(decodeHlc(encodeHlc(time))).toEqual(time);
         expect(parseHlc(formatHlc(time))).toEqual(time);
@@ -176,13 +176,13 @@ describe('encodings of a hybrid logical time', () => {
     );
   });
 
-  it('refuse garbage, and accept only the canonical form', () => {
+  it('refuse garbage, and accept only the canonical form', async () => {
     const alike = fc.tuple(times, fc.nat(), fc.nat(255)).map(([time, at, value]) => {
       const bytes = encodeHlc(time);
       bytes[at % bytes.length] = value;
       return bytes;
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(alike, fc.uint8Array({ maxLength: 20 })), (bytes) => {
         try {
           expect(encodeHlc(decodeHlc(bytes))).toEqual(new Uint8Array(bytes));

@@ -9,8 +9,8 @@ import {
 import { executions, item } from './executions.js';
 
 describe('Lamport clock', () => {
-  it('gives an event a greater time than every event that happened before it', () => {
-    fc.assert(
+  it('gives an event a greater time than every event that happened before it', async () => {
+    await fc.assert(
       fc.property(executions(), ({ processes, steps, before }) => {
         const clocks = Array.from({ length: processes }, () => createLamport());
         const times: number[] = [];

@@ -26,8 +26,8 @@ function orderByDefinition(a: VersionVector, b: VersionVector): Order {
 }
 
 describe('vector clock', () => {
-  it('orders two events exactly as happened-before does', () => {
-    fc.assert(
+  it('orders two events exactly as happened-before does', async () => {
+    await fc.assert(
       fc.property(executions(), ({ processes, steps, before }) => {
         const clocks = Array.from({ length: processes }, (_, at) => createVectorClock({ node: `p${at}` }));
         const stamps: VersionVector[] = [];
@@ -62,8 +62,8 @@ describe('vector clock', () => {
 });
 
 describe('version vector', () => {
-  it('compares and merges by the definition', () => {
-    fc.assert(
+  it('compares and merges by the definition', async () => {
+    await fc.assert(
       fc.property(vectors, vectors, (a, b) => {
         expect(a.compare(b)).toBe(orderByDefinition(a, b));
         const merged = a.merge(b);
@@ -78,8 +78,8 @@ describe('version vector', () => {
     );
   });
 
-  it('merges commutatively, associatively and idempotently', () => {
-    fc.assert(
+  it('merges commutatively, associatively and idempotently', async () => {
+    await fc.assert(
       fc.property(vectors, vectors, vectors, (a, b, c) => {
         expect(a.merge(b).equals(b.merge(a))).toBe(true);
         expect(
@@ -94,8 +94,8 @@ describe('version vector', () => {
     );
   });
 
-  it('keeps nodes that are added one by one in the order of their bytes', () => {
-    fc.assert(
+  it('keeps nodes that are added one by one in the order of their bytes', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(node, fc.integer({ min: 0, max: 3 }))), (writes) => {
         let vector = VersionVector.empty;
         const model = new Map<string, number>();
@@ -113,8 +113,8 @@ describe('version vector', () => {
     );
   });
 
-  it('keeps every comparison when entries are pruned that are stable', () => {
-    fc.assert(
+  it('keeps every comparison when entries are pruned that are stable', async () => {
+    await fc.assert(
       fc.property(vectors, vectors, vectors, (stable, x, y) => {
         const [a, b] = [x.merge(stable), y.merge(stable)];
         const [prunedA, prunedB] = [a.pruneStable(stable), b.pruneStable(stable)];
@@ -135,8 +135,8 @@ describe('version vector', () => {
     expect(a.compare(VersionVector.from({ a: 1, b: 2 }).prune((one) => one !== 'b'))).toBe('after');
   });
 
-  it('survives its encoding, and equal vectors have equal bytes', () => {
-    fc.assert(
+  it('survives its encoding, and equal vectors have equal bytes', async () => {
+    await fc.assert(
       fc.property(vectors, (vector) => {
         const bytes = vector.encode();
         expect(VersionVector.decode(bytes).equals(vector)).toBe(true);
@@ -148,14 +148,14 @@ describe('version vector', () => {
     );
   });
 
-  it('refuses garbage, and accepts only the canonical form', () => {
+  it('refuses garbage, and accepts only the canonical form', async () => {
     const alike = vectors.chain((vector) =>
       fc.tuple(fc.constant(vector.encode()), fc.nat(), fc.nat(255)).map(([bytes, at, value]) => {
         bytes[at % bytes.length] = value;
         return bytes;
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(alike, fc.uint8Array({ maxLength: 40 })), (bytes) => {
         let vector: VersionVector;
         try {
@@ -194,8 +194,8 @@ describe('version vector', () => {
 });
 
 describe('compareNodes', () => {
-  it('orders strings as their UTF-8 bytes', () => {
-    fc.assert(
+  it('orders strings as their UTF-8 bytes', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), fc.string({ unit: 'binary' }), (a, b) => {
         expect(Math.sign(compareNodes(a, b))).toBe(Buffer.compare(Buffer.from(a), Buffer.from(b)));
       }),

@@ -61,8 +61,8 @@ const message = fc.oneof(
 );
 
 describe('paxos messages as bytes', () => {
-  it('come back as they were, and are refused when they are not what was written', () => {
-    checkCodec(codec, message);
+  it('come back as they were, and are refused when they are not what was written', async () => {
+    await checkCodec(codec, message);
   });
 
   it('of another group or protocol are refused by name', () => {

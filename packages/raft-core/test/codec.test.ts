@@ -95,8 +95,8 @@ function normal(value: unknown): unknown {
 }
 
 describe('raft messages as bytes', () => {
-  it('come back as they were', () => {
-    fc.assert(
+  it('come back as they were', async () => {
+    await fc.assert(
       fc.property(message, (one) => {
         expect(normal(codec.decode(codec.encode(one)))).toEqual(normal(one));
       }),
@@ -104,7 +104,7 @@ describe('raft messages as bytes', () => {
     );
   });
 
-  it('are refused, and nothing else is thrown, when they are garbage or cut or changed', () => {
+  it('are refused, and nothing else is thrown, when they are garbage or cut or changed', async () => {
     const refusedOrRead = (input: Uint8Array): void => {
       try {
         codec.decode(input);
@@ -112,8 +112,8 @@ describe('raft messages as bytes', () => {
         expect(error).toBeInstanceOf(MalformedBytesError);
       }
     };
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead));
-    fc.assert(
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead));
+    await fc.assert(
       fc.property(message, fc.nat(), fc.nat(255), (one, at, value) => {
         const encoded = codec.encode(one);
         refusedOrRead(encoded.subarray(0, at % encoded.length));

@@ -66,7 +66,7 @@ describe('a key-value store of 20,000 keys', () => {
   });
 });
 
-it('lists by UTF-16 and ranges by UTF-8 what a plain set has', () => {
+it('lists by UTF-16 and ranges by UTF-8 what a plain set has', async () => {
   const text = fc.string({ unit: fc.constantFrom('a', 'b', '\0', '\ue000', '\uffff', '😀'), maxLength: 3 });
   const writes = fc.array(
     fc.tuple(
@@ -76,7 +76,7 @@ it('lists by UTF-16 and ranges by UTF-8 what a plain set has', () => {
     { maxLength: 80, size: 'max' },
   );
   const limits = fc.constantFrom(0, 1, 3, Infinity);
-  fc.assert(
+  await fc.assert(
     fc.property(writes, text, fc.option(text, { nil: undefined }), limits, (steps, prefix, after, limit) => {
       const [machine, model] = [new KvMachine(), new Set<string>()];
       for (const [key, isPut] of steps) {

@@ -60,16 +60,16 @@ function plain<T extends object>(value: T): T {
 }
 
 describe('formats of the log', () => {
-  it('reads back every command, with and without a session', () => {
-    fc.assert(
+  it('reads back every command, with and without a session', async () => {
+    await fc.assert(
       fc.property(commands, (command) => {
         expect(plain(decodeCommand(encodeCommand(command)))).toEqual(plain(command));
       }),
     );
   });
 
-  it('reads back every write of the key-value store', () => {
-    fc.assert(
+  it('reads back every write of the key-value store', async () => {
+    await fc.assert(
       fc.property(kvCommands, (command) => {
         expect(plain(decodeKvCommand(encodeKvCommand(command)))).toEqual(plain(command));
       }),
@@ -79,24 +79,27 @@ describe('formats of the log', () => {
   it.each([
     ['a command', decodeCommand],
     ['a write', decodeKvCommand],
-  ])('refuses arbitrary bytes as %s with a typed error', (_, decode: (input: Uint8Array) => unknown) => {
-    const hostile = fc.oneof(
-      fc.uint8Array({ maxLength: 60 }),
-      fc
-        .tuple(fc.constantFrom(1, 0x10, 0x12, 0x15), fc.uint8Array({ maxLength: 40 }))
-        .map(([first, rest]) => Uint8Array.from([first, ...rest])),
-    );
-    fc.assert(
-      fc.property(hostile, (input) => {
-        try {
-          decode(input);
-        } catch (error) {
-          expect(error).toBeInstanceOf(MalformedBytesError);
-        }
-      }),
-      { numRuns: 500 },
-    );
-  });
+  ])(
+    'refuses arbitrary bytes as %s with a typed error',
+    async (_, decode: (input: Uint8Array) => unknown) => {
+      const hostile = fc.oneof(
+        fc.uint8Array({ maxLength: 60 }),
+        fc
+          .tuple(fc.constantFrom(1, 0x10, 0x12, 0x15), fc.uint8Array({ maxLength: 40 }))
+          .map(([first, rest]) => Uint8Array.from([first, ...rest])),
+      );
+      await fc.assert(
+        fc.property(hostile, (input) => {
+          try {
+            decode(input);
+          } catch (error) {
+            expect(error).toBeInstanceOf(MalformedBytesError);
+          }
+        }),
+        { numRuns: 500 },
+      );
+    },
+  );
 
   it('keeps version 1 of the commands as it is', () => {
     const data = Buffer.from('x');
@@ -268,9 +271,9 @@ describe('commands of a session', () => {
     ]);
   });
 
-  it('give the same outcomes however the log is cut into batches', () => {
+  it('give the same outcomes however the log is cut into batches', async () => {
     const sized = fc.array(fc.tuple(commands, fc.boolean()), { maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(sized, (list) => {
         const whole = new SessionMachine(new Counter());
         const pieces = new SessionMachine(new Counter());
@@ -334,9 +337,9 @@ describe('a key-value machine', () => {
     );
   });
 
-  it('refuses bytes that are no write before they are in the log', () => {
+  it('refuses bytes that are no write before they are in the log', async () => {
     const machine = new KvMachine();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 20 }), kvCommands.map(encodeKvCommand)), (data) => {
         try {
           machine.check(data);

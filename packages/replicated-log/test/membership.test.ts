@@ -71,14 +71,14 @@ describe('planning a change of membership', () => {
     expect((planned as { detail: string }).detail).toContain(detail);
   });
 
-  it('majorities of a configuration and of the one planned from it overlap', () => {
+  it('majorities of a configuration and of the one planned from it overlap', async () => {
     const names = ['a', 'b', 'c', 'd', 'e'];
     const set = fc.subarray(names, { minLength: 1 });
     const largeSets = (voters: readonly string[]): string[][] =>
       Array.from({ length: 2 ** voters.length }, (_, bits) =>
         voters.filter((_, at) => (bits & (1 << at)) !== 0),
       ).filter((one) => one.length >= majority(voters.length));
-    fc.assert(
+    await fc.assert(
       fc.property(set, set, (from, to) => {
         const planned = planChange(configuration(from), { voters: to, learners: [] });
         expect(planned.ok).toBe(true);
@@ -114,9 +114,9 @@ describe('configurations as bytes', () => {
     expect(decodeConfiguration(encodeConfiguration(joint))).toEqual(joint);
   });
 
-  it('are refused when they are anything else', () => {
+  it('are refused when they are anything else', async () => {
     expect(() => decodeConfiguration(encodeConfiguration(configuration([])))).toThrow(MalformedBytesError);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         try {
           decodeConfiguration(bytes);

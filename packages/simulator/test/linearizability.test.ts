@@ -150,7 +150,7 @@ describe('checkLinearizable', () => {
     expect(checkLinearizable(mapModel, history)).toMatchObject({ linearizable: false, partition: 'bad' });
   });
 
-  it('agrees with trying every order, and its counterexample is impossible too', () => {
+  it('agrees with trying every order, and its counterexample is impossible too', async () => {
     const inputs = fc.oneof(
       fc.constant({ input: read, output: undefined }),
       fc.integer({ min: 0, max: 2 }).map((value) => ({ input: read, output: value })),
@@ -169,7 +169,7 @@ describe('checkLinearizable', () => {
       );
     let refused = 0;
     let accepted = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 6 }), (history) => {
         const verdict = checkLinearizable(registerModel, history);
         expect(verdict.linearizable).toBe(bruteForce(registerModel, history, registerModel.initial));
@@ -234,10 +234,10 @@ describe('checkLinearizable', () => {
         fc.constant({ input: { type: 'remove', key: 'k' }, output: undefined }),
       ),
     ],
-  ] as const)('agrees with trying every order of %s', (_name, anyModel, called) => {
+  ] as const)('agrees with trying every order of %s', async (_name, anyModel, called) => {
     const model = anyModel as Model<unknown, unknown, unknown>;
     const judged = { right: 0, wrong: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(timed(called as fc.Arbitrary<{ input: unknown; output: unknown }>), { maxLength: 6 }),
         (history) => {

@@ -86,7 +86,7 @@ describe('the envelope', () => {
     }
   });
 
-  it('never reads beyond the bytes, whatever they are', () => {
+  it('never reads beyond the bytes, whatever they are', async () => {
     const reader = new envelope.EnvelopeReader();
     const hostile = fc
       .tuple(
@@ -95,7 +95,7 @@ describe('the envelope', () => {
         fc.uint8Array({ maxLength: 600 }),
       )
       .map(([version, kind, rest]) => Uint8Array.of(version, kind, ...rest));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(hostile, fc.uint8Array({ maxLength: 20 })), (frame) => {
         if (reader.read(frame) !== undefined) return;
         expect(frame[0]).toBe(envelope.ENVELOPE_VERSION);
@@ -110,10 +110,10 @@ describe('the envelope', () => {
     );
   });
 
-  it('brings any message and request back unchanged', () => {
+  it('brings any message and request back unchanged', async () => {
     const reader = new envelope.EnvelopeReader();
     const channel = fc.string({ minLength: 1, maxLength: 60, unit: 'grapheme' });
-    fc.assert(
+    await fc.assert(
       fc.property(
         channel,
         fc.option(channel),

@@ -112,9 +112,9 @@ describe('an ordered session', () => {
     expect(types).toEqual(['down', 'send']);
   });
 
-  it('refuses bytes that are no packet, and stays as it was', () => {
+  it('refuses bytes that are no packet, and stays as it was', async () => {
     const session = new FifoSession(5, BOUNDS);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.boolean(), (bytes, versioned) => {
         if (versioned && bytes.length > 1) bytes.set([1, 1 + ((bytes[1] ?? 0) % 3)]);
         const before = session.epoch;

@@ -40,8 +40,8 @@ const anyFrame = fc.oneof(
 );
 
 describe('the frame decoder', () => {
-  test('gives the same frames for any chunking, and holds no more than one frame', () => {
-    fc.assert(
+  test('gives the same frames for any chunking, and holds no more than one frame', async () => {
+    await fc.assert(
       fc.property(fc.array(anyFrame), fc.array(fc.nat(), { maxLength: 40 }), (frames, places) => {
         const stream = Buffer.concat(frames.map(({ kind, body }) => encodeFrame(kind, body)));
         const sink = new Collector();
@@ -71,7 +71,7 @@ describe('the frame decoder', () => {
     ]);
   });
 
-  test('never throws for garbage, never holds more than the bound, and gives the same for any chunking of it', () => {
+  test('never throws for garbage, never holds more than the bound, and gives the same for any chunking of it', async () => {
     // Small lengths are likely, so that garbage gets past its headers.
     const garbage = fc
       .array(
@@ -81,7 +81,7 @@ describe('the frame decoder', () => {
         ),
       )
       .map((parts) => Buffer.concat(parts));
-    fc.assert(
+    await fc.assert(
       fc.property(garbage, fc.array(fc.nat(), { maxLength: 20 }), fc.boolean(), (bytes, places, early) => {
         const limits = early ? HANDSHAKE_LIMITS : sessionLimits(30);
         const bound = early ? MAX_HANDSHAKE_FRAME_BYTES : 30 + FRAME_HEADER_BYTES;

@@ -62,8 +62,8 @@ describe('packets of gossip', () => {
     expect(writer.records).toBeGreaterThan(1);
   });
 
-  it('are refused with a typed error for any other bytes', () => {
-    fc.assert(
+  it('are refused with a typed error for any other bytes', async () => {
+    await fc.assert(
       fc.property(fc.constantFrom(...bodies), fc.nat(), fc.nat(255), fc.nat(), (body, at, value, cut) => {
         const bytes = encode({ sender, body, records });
         bytes[at % bytes.length] = value;

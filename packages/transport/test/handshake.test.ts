@@ -207,9 +207,9 @@ describe('a handshake of two ends that do not fit', () => {
 });
 
 describe('an attacker', () => {
-  test('who changes any one byte of any message gets nowhere', () => {
+  test('who changes any one byte of any message gets nowhere', async () => {
     const kinds = [FrameKind.hello, FrameKind.challenge, FrameKind.proof, FrameKind.welcome];
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...kinds),
         fc.nat(),
@@ -252,12 +252,12 @@ describe('an attacker', () => {
     });
     expect(codes(honest)[0]).toBe('self unauthenticated');
   });
-  test('who sends garbage in any order makes neither end throw or believe', () => {
+  test('who sends garbage in any order makes neither end throw or believe', async () => {
     const message = fc.record({
       kind: fc.oneof(fc.integer({ min: 0, max: 20 }), fc.constantFrom(...Object.values(FrameKind))),
       body: fc.uint8Array({ maxLength: MAX_HANDSHAKE_FRAME_BYTES }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message, { maxLength: 6 }), fc.boolean(), (messages, dials) => {
         const machine = new Handshake(end('b'), dials ? 'dialler' : 'acceptor');
         if (dials) machine.open('a', undefined);

@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest';
 import { SlotTable } from '../src/core/slot-table.js';
 
 describe('the table of pending requests', () => {
-  test('behaves as a Map does, with ids of its own, also around the wrap of 32 bits', () => {
-    fc.assert(
+  test('behaves as a Map does, with ids of its own, also around the wrap of 32 bits', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(0, 2 ** 32 - 40, 2 ** 31 - 5),
         // A negative number removes the entry at that place of those which are left, the others add one.

@@ -21,8 +21,8 @@ describe('the names of a certificate', () => {
     expect(subjectNames(text)).toEqual(names);
   });
 
-  test('no quoted value yields a second name', () => {
-    fc.assert(
+  test('no quoted value yields a second name', async () => {
+    await fc.assert(
       fc.property(fc.string(), (value) => {
         expect(subjectNames(`DNS:${JSON.stringify(value)}`)).toEqual([`DNS:${value}`]);
       }),

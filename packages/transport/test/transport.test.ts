@@ -215,7 +215,7 @@ describe('createTransport', () => {
     const refused: unknown[] = [];
     const end = transportEvents.frameRefused.subscribe((event) => refused.push(event));
     try {
-      fc.assert(
+      await fc.assert(
         fc.property(fc.uint8Array({ maxLength: 300 }), (frame) => {
           hostile.send('a', frame);
         }),

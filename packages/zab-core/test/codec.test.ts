@@ -83,8 +83,8 @@ function refusedOrRead(input: Uint8Array): void {
 }
 
 describe('zab messages as bytes', () => {
-  it('come back as they were', () => {
-    fc.assert(
+  it('come back as they were', async () => {
+    await fc.assert(
       fc.property(message, (one) => {
         expect(normal(codec.decode(codec.encode(one)))).toEqual(normal(one));
       }),
@@ -92,9 +92,9 @@ describe('zab messages as bytes', () => {
     );
   });
 
-  it('are refused, and nothing else is thrown, when they are garbage or cut or changed', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead));
-    fc.assert(
+  it('are refused, and nothing else is thrown, when they are garbage or cut or changed', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refusedOrRead));
+    await fc.assert(
       fc.property(message, fc.nat(), fc.nat(255), (one, at, value) => {
         const encoded = codec.encode(one);
         refusedOrRead(encoded.subarray(0, at % encoded.length));

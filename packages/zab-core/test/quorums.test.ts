@@ -14,14 +14,14 @@ describe('quorums', () => {
     expect(core.canElect?.(voters, (id) => id !== 'c')).toBe(false);
   });
 
-  it('of one set of voters always meet, whatever the weights and groups', () => {
+  it('of one set of voters always meet, whatever the weights and groups', async () => {
     const layout = fc.record({
       voters: fc.subarray(ids, { minLength: 1 }),
       weights: fc.dictionary(fc.constantFrom(...ids), fc.integer({ min: 1, max: 5 })),
       cuts: fc.uniqueArray(fc.integer({ min: 1, max: 8 }), { maxLength: 3 }),
       first: fc.array(fc.boolean(), { minLength: 9, maxLength: 9 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(layout, ({ voters, weights, cuts, first }) => {
         const ends = [0, ...cuts.sort((one, other) => one - other), ids.length];
         const groups = ends.slice(1).map((end, at) => ids.slice(ends[at], end));
