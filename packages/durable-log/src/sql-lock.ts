@@ -44,7 +44,7 @@ export async function lockLog({ database, name, runtime, timeoutMs, report }: Lo
   const values =
     database.dialect === 'postgres' ? [key.readInt32BE(0), key.readInt32BE(4)] : [key.toString('hex')];
   const { lock, unlock, limit, unlimit } = STATEMENTS[database.dialect];
-  const first = Promise.withResolvers<void>();
+  const first: PromiseWithResolvers<void> = Promise.withResolvers();
   let wasHeld = false;
 
   const hold = ({ signal, stopping, progress }: Turn): Promise<number> =>

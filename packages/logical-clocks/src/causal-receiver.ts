@@ -90,7 +90,7 @@ class Receiver<T> implements CausalReceiver<T> {
 
   /** Waits until the buffer may have room again. A call that aborts is removed. */
   async #room(signal: AbortSignal | undefined): Promise<void> {
-    const room = Promise.withResolvers<void>();
+    const room: PromiseWithResolvers<void> = Promise.withResolvers();
     this.#waiters.add(room.resolve);
     try {
       await abortable(room.promise, signal);

@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest';
 import { dataGroup, type Mode, MODES, storageInMemory } from './data-group.js';
 
 /** Options as a caller without types passes them. */
-const untyped = (options: unknown): never => options as never;
+const untyped = (options: unknown): object => options as object;
 
 const refusalOf = (name: string) => ({ code: 'INVALID_OPTION', option: `options.${name}` });
 
@@ -68,7 +68,7 @@ it('counters, sets, maps, stepDown and pruneBackups refuse one too', async () =>
     () => map.entries(options),
     () => map.delete('f', options),
     () => primary.stepDown(options),
-    () => pruneBackups(storageInMemory(), untyped({ keep: 1, ttlMs: 1 })),
+    () => pruneBackups(storageInMemory(), { keep: 1, ...options }),
   ];
   for (const call of calls) await expect(call()).rejects.toMatchObject(refusalOf('ttlMs'));
 });

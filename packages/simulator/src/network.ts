@@ -315,7 +315,7 @@ export class Network implements SimNetwork, Medium {
     return faults.loss > 0 && this.#random() < faults.loss;
   }
 
-  delayMs(faults: NetworkFaults = this.#met): number {
+  delayMs(faults = this.#met): number {
     const { minDelayMs, maxDelayMs, delayShape, straggle } = faults;
     const delay = minDelayMs + delayShare(delayShape, this.#random) * (maxDelayMs - minDelayMs);
     return straggle > 0 && this.#random() < straggle ? delay * STRAGGLER : delay;

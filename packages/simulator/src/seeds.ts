@@ -233,7 +233,7 @@ export function replayCommand(
   scenario: string,
   seed: number,
   onlyFaults?: readonly number[],
-  program: string = simulateCommand(),
+  program = simulateCommand(),
 ): string {
   const faults =
     onlyFaults === undefined ? '' : ` --faults ${onlyFaults.length === 0 ? 'none' : onlyFaults.join()}`;

@@ -1,5 +1,3 @@
-import type { Deferred } from '@quorate/runtime';
-
 /** Notifies any number of waiters of the next change, through one promise. */
 export class Notifier {
   #next: PromiseWithResolvers<void> | undefined;

@@ -18,7 +18,7 @@ export async function whenReady(
   const missing = new Set(peers);
   missing.delete(transport.self);
   const wanted = new Set(missing);
-  const ready = Promise.withResolvers<void>();
+  const ready: PromiseWithResolvers<void> = Promise.withResolvers();
   const limit = deadline(transport.runtime, options.timeoutMs, { signal: options.signal });
   const leave = transport.onPeer(({ type, peer }) => {
     if (type === 'up') missing.delete(peer);

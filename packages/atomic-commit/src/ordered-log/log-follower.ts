@@ -148,7 +148,7 @@ class Follower implements LogFollower {
     optionNames('LogFollower.reached', options, { signal: true });
     const { signal } = options;
     if (this.#position >= index) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
+    const { promise, resolve }: PromiseWithResolvers<void> = Promise.withResolvers();
     const waiter = { index, resolve };
     this.#waiting.add(waiter);
     using wanted = linkSignals(this.#closed.signal, signal);

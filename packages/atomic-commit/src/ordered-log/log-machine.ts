@@ -1,5 +1,4 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
-import type { Deferred } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { decodeIntention, decodeState, encodeState } from '../core/log-format.js';
 import {

@@ -155,7 +155,7 @@ export class SessionQueue {
   #request(waiter: Waiter, timeoutMs: number | undefined): void {
     const request = new AbortController();
     waiter.request = request;
-    const given = Promise.withResolvers<void>();
+    const given: PromiseWithResolvers<void> = Promise.withResolvers();
     const ownerOf = (): Waiter | undefined => this.#waiting.find((one) => one.request === request);
     const hand = async (connection: SqlConnection): Promise<void> => {
       // `over` is not set yet where the database calls this at once.

@@ -87,7 +87,7 @@ export function broadcastBackend(
   const replica = new Replica(store);
   const stop = new AbortController();
   const tracker = new HealthTracker(runtime, { stalledAfterMs: Infinity });
-  const started = Promise.withResolvers<void>();
+  const started: PromiseWithResolvers<void> = Promise.withResolvers();
   const starting = runtime.setTimer(startMs, started.resolve);
   const now = (): string => formatHlc(clock.now());
 

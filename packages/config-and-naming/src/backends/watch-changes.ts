@@ -52,13 +52,13 @@ export async function* watchChanges(
 ): AsyncGenerator<WatchEvent, void, undefined> {
   const { runtime, bell, confirmMs } = source;
   let position: Position = { revision: after, history };
-  let wake = Promise.withResolvers<void>();
+  let wake: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Undefined when a confirmation is due. Rings do not put it off: they may all be for other keys. */
   let timer: Timer | undefined;
   const ignore = onAbort(signal, () => wake.resolve());
   try {
     while (!isAborted(signal)) {
-      wake = Promise.withResolvers<void>();
+      wake = Promise.withResolvers();
       void bell.next().then(wake.resolve);
       const confirm = timer === undefined;
       const { events, ...reached } = await abortable(

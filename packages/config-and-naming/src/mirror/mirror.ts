@@ -121,7 +121,7 @@ export class Mirror {
   readonly #options: Options;
   readonly #prefix: string;
   readonly #follower: Follower;
-  readonly #answered = Promise.withResolvers<void>();
+  readonly #answered: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #closed = new AbortController();
   /** Rings after each event, and after each failure of the watch. */
   readonly #bell = new Bell();

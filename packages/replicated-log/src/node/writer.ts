@@ -1,5 +1,4 @@
 import type { LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import type { Deferred } from '@quorate/runtime';
 import type { Effects } from '../contract.js';
 
 /** Receives the progress of a {@link Writer}. */

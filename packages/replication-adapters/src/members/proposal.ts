@@ -11,7 +11,6 @@ import {
   type Roster,
   targetOf,
 } from '../core/roster.js';
-import { ReplicationError } from '../errors.js';
 import type { PeerTrust } from '../history/peer-trust.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { type ChangeRequest, membersAfter, refused } from './request.js';

@@ -88,7 +88,7 @@ const REMOVING_FACTOR = 20;
  */
 export function followPostgres({ target, signal, ...options }: FollowPostgresOptions): Following {
   const { slot, runtime = systemRuntime } = options;
-  const ended = Promise.withResolvers<void>();
+  const ended: PromiseWithResolvers<void> = Promise.withResolvers();
   let follower: PostgresFollower | undefined;
   let reading: Promise<void> | undefined;
   let refusal: { readonly error: unknown } | undefined;

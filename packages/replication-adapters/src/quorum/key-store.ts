@@ -17,7 +17,7 @@ import { ExpiryQueue } from '../data/expiry-queue.js';
 import { forgetting } from '../data/own-log.js';
 import { ReplicationError } from '../errors.js';
 import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
-import type { Deferred, Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 import type { Writer } from '../history/writer.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { RecentReads } from './recent-reads.js';

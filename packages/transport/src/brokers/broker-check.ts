@@ -32,7 +32,7 @@ export class BrokerCheck {
 
   /** Publishes a message, again and again, until it comes back. */
   async echo(message: Uint8Array, publish: (message: Uint8Array) => void, problem: string): Promise<void> {
-    const back = Promise.withResolvers<void>();
+    const back: PromiseWithResolvers<void> = Promise.withResolvers();
     this.#awaited = {
       bytes: message.length,
       arrived: () => {

@@ -72,7 +72,7 @@ class RedisBus implements Bus {
   }
 
   #subscribe(channels: readonly string[], events: BusEvents): Promise<void> {
-    const started = Promise.withResolvers<void>();
+    const started: PromiseWithResolvers<void> = Promise.withResolvers();
     let wasUp = false;
     this.#subscription = this.#redis.subscribeToBytes(channels, {
       message: (_channel, message) => {
