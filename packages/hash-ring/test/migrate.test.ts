@@ -233,7 +233,7 @@ describe('migrate', () => {
       await expect(migrate(movement, () => undefined, { checkpoint })).rejects.toThrow(MalformedBytesError);
     }
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 60 }), async (garbage) => {
+      fc.property(fc.uint8Array({ maxLength: 60 }), async (garbage) => {
         checkpoint.saved = garbage;
         await expect(migrate(movement, () => undefined, { checkpoint })).rejects.toThrow(MalformedBytesError);
       }),

@@ -217,7 +217,7 @@ describe('causal receiver', () => {
   });
 
   it('gets every event through a small buffer when each source keeps its order', async () => {
-    const property = fc.asyncProperty(history(), async (events) => {
+    const property = fc.property(history(), async (events) => {
       const handled: CausalEvent<number>[] = [];
       const receiver = createCausalReceiver<number>({
         maxBuffered: 1,

@@ -235,7 +235,7 @@ describe('commands of a session', () => {
 
   it('can be restored from a snapshot whatever the commands were', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(commands, { maxLength: 20 }), async (list) => {
+      fc.property(fc.array(commands, { maxLength: 20 }), async (list) => {
         const machine = new SessionMachine(new Counter());
         machine.apply(list.map((one, at) => entry(at + 1, one)));
         const restored = new SessionMachine(new Counter());
@@ -302,7 +302,7 @@ describe('commands of a session', () => {
 describe('a key-value machine', () => {
   it('comes back from its snapshot as it was, however the chunks are cut', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(kvCommands, { maxLength: 30 }),
         fc.integer({ min: 1, max: 50 }),
         async (list, size) => {

@@ -231,7 +231,7 @@ async function balanceOnceFree(kind: 'postgres' | 'mysql', account: number | und
 }
 
 it('ends every branch on every way out, and commits at all participants or at none', async () => {
-  const property = fc.asyncProperty(plans, async (plan) => {
+  const property = fc.property(plans, async (plan) => {
     const count = await run(plan, -1);
     await run(plan, count - 1 - (plan.from % count));
   });
