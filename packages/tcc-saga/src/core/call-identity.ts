@@ -56,19 +56,21 @@ function matchByKey(op: BarrierOp, call: Stamp, first: Stamp): Match | Doubt {
     : 'same call';
 }
 
-/**
- * Whether the saga of `row` had been pruned when that of `later` began. One that a restore has lost began after the last pruning.
- *
- * In a row without `begunMs`, the row's own time stands in for it. The two databases' clocks must then agree to within the time for
- * which sagas are kept, and a saga that is older than that time cannot tell.
- */
+/** Whether the saga of `row` had been pruned when that of `later` began. One that a restore has lost began after the last pruning. */
 export function isOfPrunedSaga(row: Row, later: Stamp): boolean {
   const { begunMs, prunedMs } = later.caller ?? {};
   if (begunMs === undefined || prunedMs === undefined) return false;
   const firstMs = row.caller?.begunMs;
-  if (firstMs === undefined)
-    return row.writtenMs !== undefined && row.writtenMs <= prunedMs && prunedMs < begunMs;
+  if (firstMs === undefined) return isEarlierRowOfPrunedSaga(row, begunMs, prunedMs);
   return firstMs < begunMs && firstMs <= prunedMs;
+}
+
+/**
+ * In a stored row without `begunMs`, the row's own time stands in for it. The two databases' clocks must then agree to within the
+ * time for which sagas are kept, and a saga that is older than that time cannot tell.
+ */
+function isEarlierRowOfPrunedSaga({ writtenMs }: Row, begunMs: number, prunedMs: number): boolean {
+  return writtenMs !== undefined && writtenMs <= prunedMs && prunedMs < begunMs;
 }
 
 /** Whether the row of a confirm or cancel is that of this call's branch. Pruning may have left one of another saga. */
