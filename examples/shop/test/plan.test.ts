@@ -20,8 +20,8 @@ describe('the plan of the demo', () => {
     expect(makePlan(200, 3).orders.filter(({ kind }) => kind === 'fine').length).toBeGreaterThan(120);
   });
 
-  it('places as many orders as asked for, each with a key of its own', () => {
-    fc.assert(
+  it('places as many orders as asked for, each with a key of its own', async () => {
+    await fc.assert(
       fc.property(anyPlan, ({ count, seed }) => {
         const keys = makePlan(count, seed).orders.map(({ idempotencyKey }) => idempotencyKey);
         expect(new Set(keys).size).toBe(count);
@@ -30,8 +30,8 @@ describe('the plan of the demo', () => {
     );
   });
 
-  it('brings in enough money and goods for every order that is fine, whatever the others hold meanwhile', () => {
-    fc.assert(
+  it('brings in enough money and goods for every order that is fine, whatever the others hold meanwhile', async () => {
+    await fc.assert(
       fc.property(anyPlan, ({ count, seed }) => {
         const { orders, deposits, receipts } = makePlan(count, seed);
         const wanted = new Map<string, number>();

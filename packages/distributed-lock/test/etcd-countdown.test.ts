@@ -2,9 +2,9 @@ import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { holdersOf, permitCountdown, type QueuedClaim } from '../src/core/etcd-queue.js';
 
-it('a claim of permits is woken exactly when deletions have made it a holder', () => {
+it('a claim of permits is woken exactly when deletions have made it a holder', async () => {
   const queues = fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 2, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(queues, fc.nat(), fc.array(fc.nat(11), { maxLength: 30 }), (sizes, position, deletions) => {
       let claims = sizes.map((permits, at): QueuedClaim => ({
         owner: `o${at}`,

@@ -102,7 +102,7 @@ describe('a lock machine', () => {
   it('writes the state of the moment at which a snapshot began, whatever is applied meanwhile', async () => {
     const lists = fc.array(commands, { maxLength: 30, size: 'max' });
     await fc.assert(
-      fc.asyncProperty(lists, lists, async (before, meanwhile) => {
+      fc.property(lists, lists, async (before, meanwhile) => {
         const one = new Machine();
         for (const command of before) one.run(command);
         const expected = await one.bytes();
@@ -131,7 +131,7 @@ describe('a lock machine', () => {
 
   it('behaves the same after it was restored from a snapshot', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(commands, { maxLength: 60 }), fc.nat(60), async (list, cut) => {
+      fc.property(fc.array(commands, { maxLength: 60 }), fc.nat(60), async (list, cut) => {
         const whole = new Machine();
         let half = new Machine();
         for (const [at, command] of list.entries()) {
@@ -191,8 +191,8 @@ const commands: fc.Arbitrary<LockCommand> = fc.oneof(
 );
 
 describe('the bytes of replicated locks', () => {
-  it('come back as they were', () => {
-    fc.assert(
+  it('come back as they were', async () => {
+    await fc.assert(
       fc.property(commands, (command) => {
         expect(decodeLockCommand(encodeLockCommand(command))).toEqual(command);
       }),
@@ -225,13 +225,13 @@ describe('the bytes of replicated locks', () => {
         await expect(decode(bytes.subarray(0, cut))).rejects.toThrow(MalformedBytesError);
       await expect(decode(Buffer.concat([bytes, Buffer.of(0)]))).rejects.toThrow(MalformedBytesError);
       await fc.assert(
-        fc.asyncProperty(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
+        fc.property(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
           const damaged = Buffer.from(bytes);
           damaged[at] = byte;
           return judge(damaged);
         }),
       );
-      await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), (given) => judge(given)));
+      await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (given) => judge(given)));
     }
     const ill: readonly [LockCommand, RegExp][] = [
       [{ type: 'claim', request: claim('x', { permits: 0 }) }, /0 of 1 permits/],

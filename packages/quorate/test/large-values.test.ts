@@ -28,8 +28,8 @@ const { value } = fc.letrec<{ value: unknown }>((tie) => ({
   ),
 }));
 
-it('a value fits a limit of exactly its size, and no smaller one', () => {
-  fc.assert(
+it('a value fits a limit of exactly its size, and no smaller one', async () => {
+  await fc.assert(
     fc.property(value, (member) => {
       const encoded = codec.encode('input', [member]);
       const size = Buffer.byteLength(encoded.text);

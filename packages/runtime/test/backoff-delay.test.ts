@@ -4,8 +4,8 @@ import { backoff, InvalidOptionError } from '../src/index.js';
 import { backoffDelayMs } from '../src/internal.js';
 
 describe('backoffDelayMs', () => {
-  it('returns the same delay as a backoff after that many attempts', () => {
-    fc.assert(
+  it('returns the same delay as a backoff after that many attempts', async () => {
+    await fc.assert(
       fc.property(
         fc.record({
           minMs: fc.nat(1000),

@@ -14,8 +14,8 @@ describe('backoff', () => {
     expect(delays.nextMs()).toBe(10);
   });
 
-  it('draws every delay between zero and min(maxMs, minMs * factor^n)', () => {
-    fc.assert(
+  it('draws every delay between zero and min(maxMs, minMs * factor^n)', async () => {
+    await fc.assert(
       fc.property(
         fc.integer(),
         fc.integer({ min: 0, max: 1000 }),

@@ -5,8 +5,8 @@ import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/by
 const safe = fc.oneof(fc.maxSafeNat(), fc.nat(300));
 
 describe('bytes', () => {
-  it('reads back what was written, and nothing is left', () => {
-    fc.assert(
+  it('reads back what was written, and nothing is left', async () => {
+    await fc.assert(
       fc.property(
         safe,
         fc.uint8Array(),
@@ -41,9 +41,9 @@ describe('bytes', () => {
     );
   });
 
-  it('throws nothing but MalformedBytesError on garbage, and never reads past the end', () => {
+  it('throws nothing but MalformedBytesError on garbage, and never reads past the end', async () => {
     const reads = ['u8', 'u16', 'u32', 'u64', 'varint', 'f64', 'bytes', 'string'] as const;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), fc.array(fc.constantFrom(...reads)), (bytes, calls) => {
         const reader = new ByteReader(bytes);
         try {

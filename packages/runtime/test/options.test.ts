@@ -56,8 +56,8 @@ describe('options', () => {
     },
   );
 
-  it('accepts only identifiers that survive UTF-8 within 255 bytes', () => {
-    fc.assert(
+  it('accepts only identifiers that survive UTF-8 within 255 bytes', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 300 }), (text) => {
         if (!isIdentifier(text)) return;
         const bytes = Buffer.from(text);

@@ -47,7 +47,7 @@ const odd: readonly unknown[] = [
 ];
 
 describe('whatever is thrown', () => {
-  it('is described in bounded text that every store can hold', () => {
+  it('is described in bounded text that every store can hold', async () => {
     // Wrapped in functions, because fast-check itself cannot hold the worst of them.
     const leaf = fc.oneof(
       fc.nat(odd.length - 1).map((index) => () => odd[index]),
@@ -69,7 +69,7 @@ describe('whatever is thrown', () => {
         }),
       ),
     }));
-    fc.assert(
+    await fc.assert(
       fc.property(thrown, fc.integer({ min: 1, max: 2_000 }), (make, maxCharacters) => {
         const value = make();
         const text = describeError(value, maxCharacters);

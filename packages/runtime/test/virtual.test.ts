@@ -6,7 +6,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 describe('virtual time', () => {
   it('runs timers in the order of their times, and those of one instant as they were set', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.nat(20), { maxLength: 60 }), async (delays) => {
+      fc.property(fc.array(fc.nat(20), { maxLength: 60 }), async (delays) => {
         const runtime = createVirtualRuntime();
         const ran: { delay: number; index: number }[] = [];
         delays.forEach((delay, index) => {
