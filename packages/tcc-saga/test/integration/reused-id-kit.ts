@@ -48,8 +48,8 @@ export function testReusedIds(database: () => Parameters<typeof backendOf>[0]): 
     const { store, earlier, row } = await reuse('wäit"$ing', DAY_MS);
     const before = await row();
     expect(await store.reopen(earlier, 'worker', 0)).toBe(false);
-    expect(await store.backlog?.wake?.([earlier])).toEqual([]);
-    await store.backlog?.change([earlier.id], 'start-deadline');
+    expect(await store.backlog.wake([earlier])).toEqual([]);
+    await store.backlog.change([earlier.id], 'start-deadline');
     await postTo(store, earlier, { atMs: 0, survivor: { fence: earlier.fence, hadBegun: true } });
     expect(await row()).toEqual(before);
   });
@@ -60,15 +60,15 @@ export function testReusedIds(database: () => Parameters<typeof backendOf>[0]): 
     expect(later.fence).toBe(earlier.fence);
     expect(await store.renew([earlier], 2 * DAY_MS)).toMatchObject([{ renewed: false, lost: true }]);
     await store.release([earlier]);
-    await store.progress?.write(earlier, 'earlier');
+    await store.progress.write(earlier, 'earlier');
     expect(await row()).toEqual(before);
 
-    await store.progress?.write(later, 'later');
-    await store.progress?.write(earlier, 'earlier');
-    expect(await store.progress?.read([later.id])).toEqual(new Map([[later.id, 'later']]));
+    await store.progress.write(later, 'later');
+    await store.progress.write(earlier, 'earlier');
+    expect(await store.progress.read([later.id])).toEqual(new Map([[later.id, 'later']]));
     expect(await store.renew([later], DAY_MS)).toMatchObject([{ renewed: true, lost: false }]);
     await store.release([later]);
-    expect(await store.backlog?.wake?.([later])).toEqual([later.id]);
+    expect(await store.backlog.wake([later])).toEqual([later.id]);
     await postTo(store, later, { atMs: 0 });
     expect(await row()).toMatchObject({ mailCount: 1 });
   });

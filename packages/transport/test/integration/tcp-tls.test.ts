@@ -110,9 +110,12 @@ describe('mutual TLS', () => {
   });
 
   test('an encrypted key works with its passphrase, and the error for another does not repeat it', async () => {
-    const key = createPrivateKey(identities['b']?.key ?? '')
-      .export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'sesame' })
-      .toString();
+    const key = createPrivateKey(identities['b']?.key ?? '').export({
+      type: 'pkcs8',
+      format: 'pem',
+      cipher: 'aes-256-cbc',
+      passphrase: 'sesame',
+    });
     const a = await node('a');
     const start = (passphrase: string): Promise<Node> =>
       node('b', { ...tls(identities['b'], { key, passphrase }), peers: { a: a.address } });
