@@ -63,7 +63,7 @@ it('a key ends with its newest message when a rebalance repeats a partition that
   expect(seen).toEqual([1, 2, 1, 2]);
 });
 
-// The client needs Node 22. It changes `assignments` without an event.
+// The client changes `assignments` without an event.
 it('follows partitions that come and go after the join, as with the group protocol of Kafka 4', async () => {
   const records = new PassThrough({ objectMode: true });
   const consumer = Object.assign(new EventEmitter(), {

@@ -1,8 +1,6 @@
 // When `QuorateClient` reads the data that it sends. An observable of `send` makes a new request for each subscription.
 import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { ClientProxy } from '@nestjs/microservices';
 import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
 import { createMemoryNetwork, createTransport, toJson } from '@quorate/transport';
@@ -200,9 +198,7 @@ it('works through a proxy of a client with bound methods', async () => {
 });
 
 it('keeps every digit of a raw JSON number', async () => {
-  // Node 20 has the function only behind a flag.
-  if (!('rawJSON' in JSON)) setFlagsFromString('--harmony-json-parse-with-source');
-  const id = runInNewContext('JSON.rawJSON("9007199254740993")');
+  const id = JSON.rawJSON('9007199254740993');
   const { client, served } = await connected();
   served.respond('text', ({ body }) => toJson({ response: Buffer.from(body).toString() }));
   expect(await firstValueFrom(client.send('text', { id }))).toBe('{"id":9007199254740993}');

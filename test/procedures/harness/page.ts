@@ -95,7 +95,7 @@ function evaluate(
   code: string,
   { scope = {}, env = {}, result = 'undefined' }: ProgramUse,
 ): Promise<unknown> {
-  const body = transformSync(code, { loader: 'ts', target: 'node20' })
+  const body = transformSync(code, { loader: 'ts', target: 'node26' })
     .code.replaceAll(/^import ([^;]*?) from ("[^"]+");/gm, (_, names: string, path: string) => {
       const pattern = names.startsWith('* as ')
         ? names.slice('* as '.length)

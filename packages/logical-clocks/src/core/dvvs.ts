@@ -42,7 +42,7 @@ interface Entry<T> {
  * return under a new id.
  */
 export class DottedVersionVectorSet<T> {
-  /** By node. Not a `#private` field, because the ESM and the CommonJS copies of this class read each other's. */
+  /** By node. Not a `#private` field, because two loaded copies of this class read each other's. */
   private readonly entries: readonly Entry<T>[];
   #context: VersionVector | undefined;
 

@@ -57,7 +57,7 @@ function dropPrivileges(skip: (reason: string) => never): void {
   try {
     process.seteuid?.(65_534);
   } catch (error) {
-    // Such as conda-forge's Node 20, which has a libuv of its own.
+    // Such as conda-forge's Node, which has a libuv of its own.
     if (String(error).includes('seteuid() disabled')) skip('this build of Node cannot act as another user');
     throw error;
   }

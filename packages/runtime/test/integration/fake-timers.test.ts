@@ -36,7 +36,7 @@ it('has objects for `using` in a new context of V8, such as that of Jest 29', ()
     bundle: true,
     write: false,
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
   });
   const globals = {
     AbortController,

@@ -17,7 +17,7 @@ async function inProcess(): Promise<unknown> {
   return JSON.parse(stdout) as unknown;
 }
 
-// The golden values were made by Node 20 and are the same for Node 22, 24 and 26; CI runs this on all four.
+// The golden values must not depend on the version of Node.
 describe('a run is the same bit for bit', () => {
   it('in processes of its own', async () => {
     const [one, other] = await Promise.all([inProcess(), inProcess()]);
