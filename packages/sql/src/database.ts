@@ -231,6 +231,8 @@ export interface SqlDriver<D extends Dialect = ServerDialect> extends SessionSou
   readonly run: RunStatement;
   /** There is one connection for everything, so that statements wait for a transaction to end. */
   readonly single: boolean;
+  /** That one connection. Databases that name the same one also wait for each other's transactions. */
+  readonly connection?: object;
 }
 
 /** Options of every database. */
@@ -350,15 +352,15 @@ class PooledDatabase implements SqlDatabase<Dialect> {
 }
 
 /** The turns that the running code is inside. */
-const turns = /* @__PURE__ */ new AsyncLocalStorage<readonly { readonly db: object; active: boolean }[]>();
+const turns = /* @__PURE__ */ new AsyncLocalStorage<readonly { readonly of: object; active: boolean }[]>();
+/** The end of the last turn of each connection. */
+const lastTurns = /* @__PURE__ */ new WeakMap<object, Promise<void>>();
 
 /**
  * One connection for everything: transactions and statements take turns. A transaction whose work waits for the
  * database around it would wait for itself; that is an error instead.
  */
 class SingleDatabase extends PooledDatabase {
-  #lastTurn: Promise<void> = Promise.resolve();
-
   /** A statement that is given up keeps its turn until it ends: the only connection is not destroyed for it. */
   override async query<Row>(
     text: string,
@@ -387,18 +389,22 @@ class SingleDatabase extends PooledDatabase {
 
   /** Runs `turn` once all turns before it have ended. */
   async #inTurn<T>(signal: AbortSignal | undefined, turn: () => Promise<T>): Promise<T> {
+    const connection = this.driver.connection ?? this;
     const around = turns.getStore()?.filter(({ active }) => active) ?? [];
-    if (around.some(({ db }) => db === this)) {
+    if (around.some(({ of }) => of === connection)) {
       throw new TransactionMisuseError(
         'TRANSACTION_NESTED',
         'this database has one connection, and its transaction is the one this is called in: use the ' +
           'transaction that work was given, and its savepoint() to nest',
       );
     }
-    const before = this.#lastTurn;
+    const before = lastTurns.get(connection) ?? Promise.resolve();
     const ended = deferred();
-    this.#lastTurn = before.then(() => ended.promise);
-    const inside = { db: this, active: true };
+    lastTurns.set(
+      connection,
+      before.then(() => ended.promise),
+    );
+    const inside = { of: connection, active: true };
     try {
       await abortable(before, signal);
       return await turns.run([...around, inside], turn);

@@ -7,6 +7,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { isPlainObject } from '@quorate/runtime/internal';
 import {
   createDatabase,
   type DatabaseOptions,
@@ -64,7 +65,7 @@ const BUSY = { minMs: 1, maxMs: 50 };
  * (`begin immediate`), so it is serializable and never has to run again. A statement that fails undoes only itself. Each
  * statement blocks the process while it runs, as these drivers do, and cannot be interrupted.
  *
- * Make one database of a connection, and use the connection in no other way: its own busy timeout, which would stop the
+ * Databases of one connection take turns too. Use the connection in no other way: its own busy timeout, which would stop the
  * whole process, is turned off. The caller closes the connection. Set `pragma journal_mode = wal`, so that others can
  * read while one writes, and `pragma foreign_keys = on`, which `node:sqlite` does by itself.
  *
@@ -97,6 +98,7 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
     {
       dialect: 'sqlite',
       single: true,
+      connection: client,
       run: (text, values) => tracedToCaller(runOn(client, wait, text, values, setUp)),
       acquire: () => Promise.resolve(session(client, wait, setUp)),
     },
@@ -163,10 +165,21 @@ function runStatement(statement: SqliteStatement, values: readonly unknown[] = [
   return { rows: [], rowCount: Number(statement.run(...bound).changes) };
 }
 
-function bindable(value: unknown): unknown {
+function bindable(value: unknown, at: number): unknown {
+  // `node:sqlite` takes any object in the first place for named values. It would drop a Date, and move the others up.
+  if (typeof value === 'object' && value !== null && !ArrayBuffer.isView(value) && !namesValues(value))
+    throw new InvalidOptionError(
+      `values[${String(at)}]`,
+      value,
+      'a string, number, bigint, boolean, null or bytes, because SQLite has no other types; pass a Date as toISOString(), and an object or a list as JSON.stringify(…)',
+    );
   if (value === undefined) return null;
   if (typeof value === 'boolean') return value ? 1n : 0n;
   return Number.isSafeInteger(value) ? BigInt(value as number) : value;
+}
+
+function namesValues(value: object): boolean {
+  return isPlainObject(value) && Object.keys(value).length > 0;
 }
 
 function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
@@ -179,7 +192,10 @@ function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
     return tracedToCaller(Promise.resolve().then(() => runOn(client, untilReleased, text, values)));
   });
   let readOnly = false;
+  /** Whether a transaction was open before, which the caller has begun on the connection itself, and must end. */
+  let isCallers = isInTransaction(client) === true;
   const end = (): void => {
+    if (isCallers) return;
     if (isInTransaction(client) === true) client.exec('rollback');
     if (readOnly) client.exec('pragma query_only = off');
   };
@@ -188,6 +204,7 @@ function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
     async begin(options) {
       ({ readOnly = false } = options);
       await whenFree({ ...wait, signal: options.signal }, () => {
+        isCallers = isInTransaction(client) === true;
         setUp();
         client.exec(readOnly ? 'begin' : 'begin immediate');
       });

@@ -67,6 +67,56 @@ describe.each(drivers)('%s', (name, connect) => {
     expect(rows).toEqual([{ a: 'integer', b: 'real', c: 1, d: null, e: 'blob' }]);
   });
 
+  test.each([[new Date(0)], [[]], [[1]], [{}], [new Map([[1, 2]])], [new ArrayBuffer(1)]])(
+    'refuses the value %o in any place, and writes nothing',
+    async (value) => {
+      await db.query('create table if not exists pair (a, b)');
+      const insert = 'insert into pair values (?, ?)';
+      await expect(db.query(insert, [value, 5])).rejects.toThrow(/INVALID_OPTION: values\[0\]/);
+      await expect(db.transaction((tx) => tx.query(insert, [5, value]))).rejects.toThrow(
+        /INVALID_OPTION: values\[1\]/,
+      );
+      expect((await db.query('select * from pair')).rows).toEqual([]);
+    },
+  );
+
+  test('binds the members of an object by their names', async () => {
+    expect((await db.query('select :a as a', [{ a: 'x' }])).rows).toEqual([{ a: 'x' }]);
+  });
+
+  test('lets two databases of one connection take turns', async () => {
+    const client = connect(':memory:');
+    clients.push(client);
+    const [one, other] = [sqliteDatabase(client), sqliteDatabase(client, { schema: 'other' })];
+    await one.query('create table t (n)');
+    const write = (on: typeof one, n: number, fails: boolean) =>
+      on.transaction(async (tx) => {
+        await tx.query('insert into t values (?)', [n]);
+        await nextTurn();
+        await tx.query('insert into t values (?)', [n]);
+        if (fails) throw new Error('undone');
+      });
+    const outcomes = await Promise.allSettled([
+      write(one, 1, true),
+      other.query('insert into t values (2)'),
+      write(other, 3, false),
+    ]);
+    expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
+    expect((await one.query('select n from t')).rows).toEqual([{ n: 2 }, { n: 3 }, { n: 3 }]);
+    await expect(one.transaction(() => other.query('select 1'))).rejects.toThrow('TRANSACTION_NESTED');
+  });
+
+  test('leaves a transaction alone that the caller has begun on the connection itself', async () => {
+    const client = connect(':memory:');
+    clients.push(client);
+    const beside = sqliteDatabase(client);
+    client.exec('create table t (n); begin; insert into t values (1)');
+    await expect(beside.transaction((tx) => tx.query('select 1'))).rejects.toThrow('within a transaction');
+    await beside.session((connection) => connection.query('select 1'));
+    client.exec('insert into t values (2); commit');
+    expect((await beside.query('select n from t')).rows).toEqual([{ n: 1 }, { n: 2 }]);
+  });
+
   test('runs every statement of a text, and triggers as one; none with values', async () => {
     const { rows } = await db.query(
       `create table noted (n int);
