@@ -8,6 +8,7 @@ import {
 import { deferred, errorCode } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { checkSeeds } from '@quorate/simulator';
+import { UnknownOutcomeError } from '@quorate/sql';
 import { expect, it } from 'vitest';
 import { scenarios } from './simulation/manager.scenario.js';
 
@@ -121,4 +122,19 @@ it('a late commit in a log that is whole is followed', async () => {
 
 it.each(scenarios)('the seed with a late commit splits no transaction: $name', async (scenario) => {
   expect(await checkSeeds(scenario, { from: 393_413_668, count: 1 })).toHaveLength(1);
+});
+
+it('work whose outcome is unknown does not run again, also if its clean-up has failed', async () => {
+  const { runtime, start } = world();
+  const { participant } = account('c');
+  const conflict = Object.assign(new Error('conflict'), { code: '40001' });
+  let attempts = 0;
+  const told = start([participant])
+    .atomic([participant], () => {
+      attempts++;
+      return Promise.reject(new SuppressedError(new Error('clean-up'), new UnknownOutcomeError(conflict)));
+    })
+    .catch(errorCode);
+  await runtime.advance(10_000);
+  expect([await told, attempts]).toEqual(['UNKNOWN_OUTCOME', 1]);
 });

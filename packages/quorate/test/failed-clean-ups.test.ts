@@ -1,6 +1,6 @@
 // The work throws inside `await using`, and its clean-up fails too.
 import { DatabaseSync } from 'node:sqlite';
-import { defineSaga, defineTask, NonRetryableError, RetryAfterError } from 'quorate';
+import { BranchRefused, defineSaga, defineTask, NonRetryableError, RetryAfterError } from 'quorate';
 import { BatchItemError, listDead, SkipTickError } from 'quorate/outbox';
 import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { testQuorate } from 'quorate/testing';
@@ -65,6 +65,13 @@ it('a RetryAfterError chooses the time of the next attempt', async () => {
   expect(attempts).toEqual(each(1));
   await q.advance(2_000);
   expect(attempts).toEqual(each(2));
+});
+
+it('a BranchRefused counts as a failure, because the step may have left something behind', async () => {
+  const { q, attempts } = await startAll(() => new BranchRefused('the card was declined'));
+  await using _ = q;
+  await q.advance(HOUR_MS);
+  expect(attempts.step).toBe(2);
 });
 
 it('a SkipTickError skips the tick', async () => {

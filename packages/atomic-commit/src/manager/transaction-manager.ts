@@ -21,6 +21,7 @@ import {
   CLOSE_GRACE_MS,
   drainOption,
   settleWithin,
+  unsuppressed,
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
@@ -234,8 +235,13 @@ class TwoPhaseManager implements TransactionManager {
       attempts: integerOption('retries', options.retries ?? 5) + 1,
       minMs: 10,
       maxMs: 1000,
-      retryable: (error) =>
-        isRetryable(error) && !(error instanceof OutcomeUnknownError || error instanceof UnknownOutcomeError),
+      retryable(thrown) {
+        const error = unsuppressed(thrown);
+        return (
+          isRetryable(error) &&
+          !(error instanceof OutcomeUnknownError || error instanceof UnknownOutcomeError)
+        );
+      },
       signal,
     });
   }

@@ -1,4 +1,5 @@
 import { updateWithVersion } from '@quorate/distributed-lock/optimistic';
+import { UnknownOutcomeError } from '@quorate/sql';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { freshDatabase } from '@quorate/testing';
 import postgres from 'postgres';
@@ -45,6 +46,18 @@ describe.each([
         await updateWithVersion(db, 'cart', 1, () => ({ items: value, note: value }), { pessimisticAfter });
         for (const column of ['items', 'note']) expect(JSON.parse(await stored(db, column))).toEqual(value);
       }
+    },
+  );
+
+  it.each([0, 2])(
+    'does not repeat a change of unknown outcome whose clean-up failed too, with pessimisticAfter %i',
+    async (pessimisticAfter) => {
+      const conflict = Object.assign(new Error('conflict'), { code: '40001' });
+      const thrown = new SuppressedError(new Error('clean-up'), new UnknownOutcomeError(conflict));
+      let calls = 0;
+      const change = () => (calls++, Promise.reject(thrown));
+      await expect(updateWithVersion(db, 'cart', 1, change, { pessimisticAfter })).rejects.toBe(thrown);
+      expect(calls).toBe(1);
     },
   );
 
