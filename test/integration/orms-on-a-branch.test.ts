@@ -61,7 +61,6 @@ const prisma = new PrismaClient({ adapter: new PrismaPg(prismaPool(pools.postgre
 const knexes = { postgres: knex({ client: 'pg' }), mysql: knex({ client: 'mysql2' }) };
 const pgInvoice = pgCore.pgTable('invoice', { id: pgCore.serial(), cents: pgCore.integer() });
 const myInvoice = my.mysqlTable('invoice', { id: my.serial().primaryKey(), cents: my.int() });
-// eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- TypeORM declares its options as a class
 const invoices = new EntitySchema<{ id: number; cents: number }>({
   name: 'invoice',
   columns: { id: { type: 'int', primary: true, generated: true }, cents: { type: 'int' } },

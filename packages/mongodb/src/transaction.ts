@@ -84,7 +84,6 @@ async function runAttempt<T>(
   try {
     session.startTransaction({
       readConcern: { level: 'snapshot' },
-      // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- the driver only reads its fields
       writeConcern: { w: 'majority' },
       readPreference: 'primary',
       maxCommitTimeMS: Math.ceil(timeoutMs),

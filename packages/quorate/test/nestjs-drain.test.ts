@@ -35,7 +35,6 @@ it.each([
       schedules: true,
     }),
   ];
-  // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- NestJS declares its options as a class
   const app = await NestFactory.createApplicationContext({ module: App, imports }, { logger: false });
   const q = app.get<Quorate>(QUORATE);
   await app.close();

@@ -76,7 +76,6 @@ const APPLICATIONS: Record<string, () => Promise<Server>> = {
       },
       controllers: [Routes],
     };
-    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- NestJS declares its options as a class
     const options: NestApplicationOptions = { rawBody: true, logger: false, abortOnError: false };
     const app = await NestFactory.create(root, options);
     app.useGlobalGuards({

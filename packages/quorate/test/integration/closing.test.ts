@@ -122,7 +122,6 @@ const nest: Host = async (options, handle, drainMs, closeOwn) => {
   const imports = [quorateModule({ ...options, drainMs })];
   const app = await NestFactory.createApplicationContext(
     { module: App, imports },
-    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- NestJS declares its options as a class
     { logger: false, abortOnError: false },
   );
   return { q: app.get<Quorate>(QUORATE), close: () => app.close() };

@@ -83,7 +83,6 @@ it.for(Object.entries(modules))(
       readonly name = 'shop';
     }
     Module({ imports: [module()], providers: [Listeners] })(App);
-    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- NestJS only reads its fields
     const app = await NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
     onTestFinished(() => app.close());
     const outbox = app.get<Outbox<{ placed: unknown }, mongoose.ClientSession>>(OUTBOX);

@@ -176,7 +176,6 @@ it('a NestJS service subscribes, and publishes a topic that one of its methods h
   // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- a module of Nest
   class Orders {}
   Module({ imports: [events], providers: [Mailer] })(Orders);
-  // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- NestJS declares its options as a class
   const app = await NestFactory.createApplicationContext(Orders, { logger: false, abortOnError: false });
   onTestFinished(() => app.close());
   const orders = app.get<Quorate>(QUORATE);
