@@ -1,5 +1,5 @@
 import { DeadlineError, describeError, InvalidOptionError, sleep } from '@quorate/runtime';
-import { backoffDelayMs, type Deadlines, describeValue } from '@quorate/runtime/internal';
+import { BESIDE_SIGNAL, backoffDelayMs, type Deadlines, describeValue } from '@quorate/runtime/internal';
 import type { BackendHealth } from './backend-health.js';
 import type { Cancellation } from './cancellation.js';
 import type { BackendCall, ClaimId, LockBackend, ReleaseResult } from './contract.js';
@@ -138,6 +138,10 @@ class Attempt implements BackendCall {
 
   get signal(): AbortSignal {
     return this.controller.signal;
+  }
+
+  get [BESIDE_SIGNAL](): readonly string[] {
+    return ['controller', 'aborted', 'report'];
   }
 }
 

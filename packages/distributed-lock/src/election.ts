@@ -12,7 +12,7 @@ import type { LockStatus } from './contract.js';
 import { LockClosedError, LockUnsupportedError } from './errors.js';
 import { type Candidate, keepLeading } from './leadership.js';
 import type { Lease } from './lease.js';
-import { type AcquireOptions, keyOption } from './options.js';
+import { type AcquireOptions, copyAcquireOptions, keyOption } from './options.js';
 import { readOwner } from './owner.js';
 import type { Work } from './using.js';
 
@@ -154,7 +154,7 @@ export function createElection(
     },
     async campaign(acquire = {}) {
       assertIdle();
-      return stand(acquire);
+      return stand(copyAcquireOptions(acquire));
     },
     async lead(work, options = {}) {
       optionNames('Election.lead', options, { signal: true });

@@ -1,8 +1,9 @@
 import { InvalidOptionError, linkSignals } from '@quorate/runtime';
+import { BESIDE_SIGNAL } from '@quorate/runtime/internal';
 import type { Shared } from './backend-call.js';
 import type { ReleaseResult } from './contract.js';
 import type { Lease } from './lease.js';
-import { type AcquireOptions, acquireOptions, keyOption } from './options.js';
+import { type AcquireOptions, acquireOptions, copyAcquireOptions, keyOption } from './options.js';
 
 /** Several locks that are held together. Disposing it releases all of them and never throws. */
 export interface LeaseSet extends AsyncDisposable {
@@ -51,8 +52,9 @@ export async function acquireInOrder(
   locks: Mutexes,
   { backend, settings }: Shared,
   ordered: readonly string[],
-  options: AcquireOptions,
+  given: AcquireOptions,
 ): Promise<LeaseSet> {
+  const options = copyAcquireOptions(given);
   const { waitMs } = acquireOptions(backend, settings, options);
   const { runtime } = settings;
   const until = runtime.monotonic() + waitMs;
@@ -83,7 +85,7 @@ export async function acquireInOrder(
     linked[Symbol.dispose]();
     return (released ??= releaseAll(leases));
   };
-  return {
+  const set = {
     leases,
     signal: linked.signal,
     remainingMs: () => Math.min(...[...leases.values()].map((lease) => lease.remainingMs())),
@@ -94,7 +96,9 @@ export async function acquireInOrder(
     async [Symbol.asyncDispose]() {
       await release().catch(() => undefined);
     },
+    [BESIDE_SIGNAL]: ['leases', 'remainingMs', 'assertHeld', 'release'],
   };
+  return set;
 }
 
 async function releaseAll(leases: ReadonlyMap<string, Lease>): Promise<ReleaseResult> {

@@ -1,5 +1,5 @@
 import { InvalidOptionError, optionNames, type Timer, validUntilMs } from '@quorate/runtime';
-import { describeValue, SerialQueue } from '@quorate/runtime/internal';
+import { BESIDE_SIGNAL, describeValue, SerialQueue } from '@quorate/runtime/internal';
 import { acquire, type Granted, type WaitOptions } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
@@ -147,6 +147,10 @@ export class LockLease implements ReadWriteLease {
 
   get signal(): AbortSignal {
     return this.#lost.signal;
+  }
+
+  get [BESIDE_SIGNAL](): readonly string[] {
+    return ['atLeastMs'];
   }
 
   get held(): boolean {

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { BESIDE_SIGNAL } from '@quorate/runtime/internal';
 import type { ReleaseResult } from './contract.js';
 import type { Lease } from './lease.js';
 import { type AcquireOptions, checkAcquireNames } from './options.js';
@@ -72,7 +73,7 @@ function share(frame: Frame): Lease {
       --frame.holds === 0 ? lease.release() : Promise.resolve(lease.held ? 'released' : ('lost' as const));
     return released;
   };
-  return {
+  const shared = {
     key: lease.key,
     owner: lease.owner,
     mode: lease.mode,
@@ -84,11 +85,23 @@ function share(frame: Frame): Lease {
       return released === undefined && lease.held;
     },
     remainingMs: () => (released === undefined ? lease.remainingMs() : 0),
-    extend: (leaseMs) => lease.extend(leaseMs),
+    extend: (leaseMs?: number) => lease.extend(leaseMs),
     assertHeld: () => lease.assertHeld(),
     release,
     async [Symbol.asyncDispose]() {
       await release().catch(() => undefined);
     },
+    [BESIDE_SIGNAL]: [
+      'key',
+      'owner',
+      'mode',
+      'fence',
+      'held',
+      'remainingMs',
+      'extend',
+      'assertHeld',
+      'release',
+    ],
   };
+  return shared;
 }

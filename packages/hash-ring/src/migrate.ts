@@ -6,7 +6,7 @@ import {
   optionNames,
   QuorateError,
 } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { BESIDE_SIGNAL, describeValue } from '@quorate/runtime/internal';
 import { decodeCheckpoint, encodeCheckpoint } from './core/checkpoint.js';
 import type { Move, MovementPlan } from './plan.js';
 
@@ -144,7 +144,8 @@ export async function migrate(
       if (failure !== undefined || linked.signal.aborted) return;
       if (move === undefined || done[index] === 1) continue;
       try {
-        await mover(move, { signal: linked.signal, index });
+        const context = { signal: linked.signal, index, [BESIDE_SIGNAL]: ['index'] };
+        await mover(move, context);
       } catch (error) {
         failure ??= { error: signal?.aborted === true ? signal.reason : new MigrationError(move, error) };
         return;

@@ -10,7 +10,13 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { expectBsonClasses, keepBsonValues, shareIdentity, withDeadline } from '@quorate/runtime/internal';
+import {
+  copyOptions,
+  expectBsonClasses,
+  keepBsonValues,
+  shareIdentity,
+  withDeadline,
+} from '@quorate/runtime/internal';
 import type { ClientSession, Collection, CollectionOptions, Db, DbOptions, Document } from 'mongodb';
 import { readBsonSamples } from './bson-samples.js';
 import {
@@ -206,9 +212,13 @@ export class Handle {
 
   async transaction<T>(
     work: (session: ClientSession) => Promise<T>,
-    options: MongoTransactionOptions = {},
+    given: MongoTransactionOptions = {},
   ): Promise<T> {
-    optionNames('MongoDatabase.transaction', options, { signal: true, timeoutMs: true, retries: true });
+    const options = copyOptions('MongoDatabase.transaction', given, {
+      signal: true,
+      timeoutMs: true,
+      retries: true,
+    });
     const timeoutMs = Math.min(options.timeoutMs ?? this.timeoutMs, MAX_TIMEOUT_MS);
     const conflictsMs = options.timeoutMs ?? Math.max(timeoutMs, CONFLICTS_MS);
     const open = (session: ClientSession): Promise<unknown> =>

@@ -50,8 +50,8 @@ export async function runSeed(
   options: RunOptions = {},
 ): Promise<RunReport> {
   // The result of `shrink` may stand for its `onlyFaults`.
-  if (!Object.hasOwn(options, 'report'))
-    optionNames('runSeed', options, { onlyFaults: true, onFailure: true });
+  const unused = 'report' in Object(options) ? ['report', 'runs'] : undefined;
+  optionNames('runSeed', options, { onlyFaults: true, onFailure: true }, unused);
   const { onlyFaults, onFailure } = options;
   const simulation = new Simulation({
     ...scenario.options,

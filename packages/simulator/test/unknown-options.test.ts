@@ -12,4 +12,7 @@ it('repeats a run with the result of shrink as its options', async () => {
   const scenario: Scenario = { name: 'failing', run: () => Promise.reject(new Error('broken')) };
   const shrunk = await shrink(scenario, await runSeed(scenario, 1));
   expect((await runSeed(scenario, 1, shrunk as object)).hash).toBe(shrunk.report.hash);
+  await expect(runSeed(scenario, 1, { ...shrunk, onFailur: 1 } as object)).rejects.toThrow(
+    'did you mean onFailure?',
+  );
 });

@@ -41,15 +41,6 @@ export const TRANSACTION_OPTIONS = {
   urgent: true,
 } as const;
 
-/** Checks the names of a caller's options, and copies them. Spreading a lease would lose its signal, and keep its other members. */
-export function copyTransactionOptions(place: string, given: TransactionOptions): TransactionOptions {
-  optionNames(place, given, TRANSACTION_OPTIONS);
-  const names = Object.keys(TRANSACTION_OPTIONS) as (keyof TransactionOptions)[];
-  return Object.fromEntries(
-    names.filter((name) => given[name] !== undefined).map((name) => [name, given[name]]),
-  );
-}
-
 /** Runs `work` in a transaction, again and again while the server itself rolls it back and retries are left. */
 export async function runTransaction<T>(
   source: SessionSource,

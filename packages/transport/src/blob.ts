@@ -14,6 +14,7 @@ import {
 } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { createHash } from 'node:crypto';
+import { BESIDE_SIGNAL } from '@quorate/runtime/internal';
 import type { Message, NodeId, Transport, Unsubscribe } from './contract.js';
 import { TransportError } from './errors.js';
 
@@ -307,7 +308,13 @@ class Transfer {
 
   async run(handle: (blob: IncomingBlob) => Promise<void>): Promise<void> {
     try {
-      await handle({ from: this.from, chunks: this.#chunks(), signal: this.#failed.signal });
+      const blob = {
+        from: this.from,
+        chunks: this.#chunks(),
+        signal: this.#failed.signal,
+        [BESIDE_SIGNAL]: ['from', 'chunks'],
+      };
+      await handle(blob);
       if (this.#end === undefined) this.fail('the receiver stopped reading');
       else this.#end.resolve();
     } catch (error) {

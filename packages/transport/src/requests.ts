@@ -1,5 +1,5 @@
 import type { Runtime } from '@quorate/runtime';
-import { DeadlineEntry, type Deadlines } from '@quorate/runtime/internal';
+import { BESIDE_SIGNAL, DeadlineEntry, type Deadlines } from '@quorate/runtime/internal';
 import type { NodeId, RequestContext } from './contract.js';
 import type { Responder } from './core/channels.js';
 import { SlotTable } from './core/slot-table.js';
@@ -33,6 +33,8 @@ export class PendingRequest extends DeadlineEntry {
     this.giveUp(this, 'TIMEOUT');
   }
 }
+
+const REQUEST_NAMES = ['from', 'session', 'id', 'channel', 'body', 'traceparent', 'budgetMs', 'startedMs'];
 
 /** A peer's request while its handler runs. */
 export class InboundRequest extends DeadlineEntry implements RequestContext {
@@ -71,6 +73,10 @@ export class InboundRequest extends DeadlineEntry implements RequestContext {
       else if (!this.#finished) this.#deadlines.add(this, this.startedMs + this.budgetMs);
     }
     return this.#controller.signal;
+  }
+
+  get [BESIDE_SIGNAL](): readonly string[] {
+    return REQUEST_NAMES;
   }
 
   remainingMs(): number {

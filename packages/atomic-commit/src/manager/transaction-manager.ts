@@ -17,6 +17,7 @@ import {
   withSpan,
 } from '@quorate/runtime';
 import {
+  BESIDE_SIGNAL,
   AbortWatch,
   CLOSE_GRACE_MS,
   drainOption,
@@ -218,7 +219,8 @@ class TwoPhaseManager implements TransactionManager {
           transaction.run(participants, { isolation, timeoutMs }, async (transactions) => {
             const unwatch = this.#aborts.watch(limit.signal, () => 'the work of a transaction');
             try {
-              return await work(transactions as TransactionsOf<Participants>, { id, signal: limit.signal });
+              const context = { id, signal: limit.signal, [BESIDE_SIGNAL]: ['id'] };
+              return await work(transactions as TransactionsOf<Participants>, context);
             } finally {
               unwatch();
             }

@@ -22,9 +22,16 @@ export interface PickOptions {
 
 const PICK_OPTIONS = { zone: true, key: true, strategy: true } as const;
 
+/** The members of `given` that a call has no use for, if it is an instance of the registry. */
+export function instanceNames(given: object): readonly (keyof Instance)[] | undefined {
+  return 'confirmed' in Object(given)
+    ? ['id', 'address', 'weight', 'zone', 'metadata', 'confirmed']
+    : undefined;
+}
+
 /** Refuses an unknown option. An instance may stand for its `zone`. */
 export function checkPickOptions(place: string, options: PickOptions): void {
-  if (!Object.hasOwn(options, 'confirmed')) optionNames(place, options, PICK_OPTIONS);
+  optionNames(place, options, PICK_OPTIONS, instanceNames(options));
 }
 
 /** The instances that take the calls from one zone. */

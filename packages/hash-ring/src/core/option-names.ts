@@ -1,5 +1,21 @@
 import { optionNames } from '@quorate/runtime';
 
+const PLACEMENT_NAMES = [
+  'strategy',
+  'nodes',
+  'tokenSpace',
+  'hash',
+  'seed',
+  'epoch',
+  'pointsPerWeight',
+  'buckets',
+  'client',
+  'tableSize',
+  'partitions',
+  'loadFactor',
+  'inner',
+];
+
 /** Like `optionNames`, but a placement may stand for its own settings, as in `createRing(nodes, ring)`. */
 export function placementOptionNames<T extends object>(
   place: string,
@@ -7,5 +23,5 @@ export function placementOptionNames<T extends object>(
   known: { readonly [Name in keyof Required<T>]: true },
 ): void {
   const { tokenSpace } = (options as { readonly tokenSpace?: unknown } | null) ?? {};
-  if (tokenSpace === undefined) optionNames(place, options, known);
+  optionNames(place, options, known, tokenSpace === undefined ? undefined : PLACEMENT_NAMES);
 }

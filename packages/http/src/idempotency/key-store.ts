@@ -3,8 +3,8 @@
  * others see a row only with its response, and a crash leaves nothing to clean up.
  */
 import { hash } from 'node:crypto';
-import { DeadlineError, optionNames, QuorateError, type Runtime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { DeadlineError, QuorateError, type Runtime } from '@quorate/runtime';
+import { copyOptions, withDeadline } from '@quorate/runtime/internal';
 import {
   type Dialect,
   isDeadlock,
@@ -204,8 +204,8 @@ export async function pruneIdempotencyKeys(
   options: Pick<PruneOptions, 'batchSize' | 'signal'> = {},
 ): Promise<number> {
   const { dialect } = connectionOption('db', db, ...DIALECTS);
-  optionNames('pruneIdempotencyKeys', options, { batchSize: true, signal: true });
-  return pruneInBatches({ ...options, olderThanMs: 0 }, async (_, batchSize) => {
+  const limits = copyOptions('pruneIdempotencyKeys', options, { batchSize: true, signal: true });
+  return pruneInBatches({ ...limits, olderThanMs: 0 }, async (_, batchSize) => {
     const text = sql[`prune.${dialect}`]
       .replace('{now}', NOW_MS[dialect])
       .replace('{limit}', String(batchSize));

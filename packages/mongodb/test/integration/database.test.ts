@@ -109,6 +109,12 @@ test('a signal rolls a transaction back, and a late statement of it writes nothi
   expect(await all.findOne()).toMatchObject({ n: 0 });
 });
 
+test('a transaction heeds the signal of a request, which is a getter', async () => {
+  await using site = await testDatabase();
+  const request = new Request('http://shop.invalid', { signal: AbortSignal.abort(new Error('enough')) });
+  await expect(site.database.transaction(() => Promise.resolve(), request)).rejects.toThrow('enough');
+});
+
 test('collections are set up by many processes at once, gain the indexes of a later version, and are checked without migrate', async () => {
   await using site = await testDatabase();
   const handle = handleOf(site.database);

@@ -5,6 +5,7 @@ import { callIn } from '@quorate/sql/internal';
 import type { EventDatabase } from '../database/event-database.js';
 import type { DeadMessage } from '../store-contracts/admin-types.js';
 import { adminStoreOf } from '../stores/stores-of.js';
+import { handedOutNames } from './find-messages.js';
 
 /** Options of {@link listDead}. */
 export interface ListDeadOptions {
@@ -21,7 +22,7 @@ export async function listDead(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: ListDeadOptions = {},
 ): Promise<DeadMessage[]> {
-  optionNames('listDead', options, { topic: true, after: true, limit: true });
+  optionNames('listDead', options, { topic: true, after: true, limit: true }, handedOutNames(options));
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);

@@ -2,6 +2,7 @@ import { isObject } from '@quorate/runtime/internal';
 import { choiceOption, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import type { EventDatabase } from '../database/event-database.js';
+import { HANDED_OUT } from '../publish/message-fields.js';
 import {
   type FindMessagesOptions,
   type FoundMessage,
@@ -20,9 +21,11 @@ const FILTER = {
   limit: true,
 } as const;
 
-/** Whether this is a message, or a count with the id of one. Either serves as the filter for that message. */
-function isHandedOut(filter: unknown): boolean {
-  return isObject(filter) && 'id' in filter && ('createdAt' in filter || 'atLeast' in filter);
+/** The members of `filter`, if it is a message or a count with the id of one. Either may stand for the filters that it has. */
+export function handedOutNames(filter: unknown): readonly string[] | undefined {
+  if (!isObject(filter) || !('id' in filter)) return undefined;
+  if ('atLeast' in filter) return ['id', 'state', 'reason', 'count', 'atLeast'];
+  return 'createdAt' in filter ? ['id', 'key', 'payload', 'headers', ...HANDED_OUT] : undefined;
 }
 
 /** Finds messages that are not published, the oldest first. Reads the whole outbox: for people, not for every request. */
@@ -30,7 +33,7 @@ export async function findMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: FindMessagesOptions = {},
 ): Promise<FoundMessage[]> {
-  if (!isHandedOut(options)) optionNames('findMessages', options, FILTER);
+  optionNames('findMessages', options, FILTER, handedOutNames(options));
   const { id, state, topic, key } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);

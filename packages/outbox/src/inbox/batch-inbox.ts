@@ -1,8 +1,9 @@
 import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { copyOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@quorate/sql';
 import {
   awaitStandbys,
-  copyTransactionOptions,
+  TRANSACTION_OPTIONS,
   databaseOption,
   DIALECTS,
   ours,
@@ -120,7 +121,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
       }),
     async transaction(db, messages, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
-      const limits = copyTransactionOptions('BatchInbox.transaction', transactionOptions);
+      const limits = copyOptions('BatchInbox.transaction', transactionOptions, TRANSACTION_OPTIONS);
       return inboxTransaction(db, limits, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
     },
   };

@@ -1,4 +1,5 @@
 import { identifierOption, optionNames } from '@quorate/runtime';
+import { copyOptions } from '@quorate/runtime/internal';
 import type {
   Dialect,
   PruneOptions,
@@ -10,7 +11,7 @@ import type {
 import {
   awaitStandbys,
   connectionOption,
-  copyTransactionOptions,
+  TRANSACTION_OPTIONS,
   databaseOption,
   DIALECTS,
   isOwnTransaction,
@@ -239,7 +240,7 @@ export function createInbox(options: InboxOptions): Inbox {
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
-      const limits = copyTransactionOptions('Inbox.transaction', transactionOptions);
+      const limits = copyOptions('Inbox.transaction', transactionOptions, TRANSACTION_OPTIONS);
       return await inboxTransaction(db, limits, async (tx) =>
         finish(await take(own(tx), identity, historyOf(message), () => work(tx))),
       );

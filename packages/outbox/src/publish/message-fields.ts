@@ -8,39 +8,35 @@ import type { DeadMessage, FoundMessage, PublishedMessage } from '../store-contr
 type HandedOut = keyof (TopicMessage<string, unknown> & DeadMessage & FoundMessage & PublishedMessage);
 
 /** The further fields of a message that was delivered, found or kept, which may be published again as it is. */
-const HANDED_OUT: Record<Exclude<HandedOut, keyof OutgoingMessage>, PropertyDescriptor> = {
-  payloadJson: {},
-  createdAt: {},
-  attempts: {},
-  partition: {},
-  seq: {},
-  state: {},
-  reason: {},
-  diedAt: {},
-  publishedAt: {},
-};
+export const HANDED_OUT: readonly string[] = /* @__PURE__ */ Object.keys({
+  payloadJson: true,
+  createdAt: true,
+  attempts: true,
+  partition: true,
+  seq: true,
+  state: true,
+  reason: true,
+  diedAt: true,
+  publishedAt: true,
+} satisfies Record<Exclude<HandedOut, keyof OutgoingMessage>, true>);
 
-/** The fields of {@link HANDED_OUT} are not enumerable, so that an error neither lists nor suggests them. */
-const FIELDS = /* @__PURE__ */ Object.defineProperties(
-  {
-    topic: true,
-    key: true,
-    payload: true,
-    headers: true,
-    priority: true,
-    deliverAt: true,
-    delayMs: true,
-    dedupeKey: true,
-    maxDelayMs: true,
-    onceForMs: true,
-    id: true,
-  } as const,
-  HANDED_OUT,
-);
+const FIELDS = {
+  topic: true,
+  key: true,
+  payload: true,
+  headers: true,
+  priority: true,
+  deliverAt: true,
+  delayMs: true,
+  dedupeKey: true,
+  maxDelayMs: true,
+  onceForMs: true,
+  id: true,
+} as const;
 
 /** Refuses a message with an unknown field. `at` names the message. */
 export function checkFields(at: string, message: OutgoingMessage): void {
-  optionNames(at, message, FIELDS);
+  optionNames(at, message, FIELDS, HANDED_OUT);
 }
 
 /** Refuses options in a third argument of `publish`. Other values pass, because `map` adds arguments to every call. */

@@ -1,4 +1,5 @@
-import { numberOption, optionNames } from '@quorate/runtime';
+import { numberOption } from '@quorate/runtime';
+import { copyOptions } from '@quorate/runtime/internal';
 import type { CallOptions, WriteOptions } from './contract.js';
 
 export const CALL = { timeoutMs: true, signal: true } as const;
@@ -12,14 +13,7 @@ const WRITE = {
   context: true,
 } as const;
 /** A read's result or a scan's item can be the options of a write. Its `context` then protects what the read did not see. */
-const WRITE_AFTER_READ = {
-  ...WRITE,
-  key: true,
-  value: true,
-  version: true,
-  token: true,
-  siblings: true,
-} as const;
+const RESULT_NAMES = ['key', 'value', 'version', 'token', 'siblings'];
 export const CLOSE = { drainMs: true } as const;
 
 /** The part of a group's options that applies to those of each call. */
@@ -31,8 +25,12 @@ export class CallSettings {
   }
 
   /** Checks the names of a call's options, and adds the group's deadline unless they have one. */
-  of<T extends CallOptions>(options: T, known: { readonly [Name in keyof Required<T>]: true }): T {
-    optionNames('options', options, known);
+  of<T extends CallOptions>(
+    given: T,
+    known: { readonly [Name in keyof Required<T>]: true },
+    unused?: readonly string[],
+  ): T {
+    const options = copyOptions('options', given, known, unused);
     const timeoutMs = this.#timeoutMs;
     return timeoutMs === undefined || options.timeoutMs !== undefined ? options : { ...options, timeoutMs };
   }
@@ -40,6 +38,6 @@ export class CallSettings {
   /** Like {@link CallSettings.of}, for `write` and `delete`. */
   ofWrite(options: WriteOptions): WriteOptions {
     const hasContext = (options as WriteOptions | null)?.context !== undefined;
-    return this.of(options, hasContext ? WRITE_AFTER_READ : WRITE);
+    return this.of(options, WRITE, hasContext ? RESULT_NAMES : undefined);
   }
 }

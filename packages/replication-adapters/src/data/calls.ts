@@ -1,5 +1,12 @@
-import { functionOption, identifierOption, integerOption, optionNames, type Runtime } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import {
+  functionOption,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
+import { isBesideSignal, yieldIfDue } from '@quorate/runtime/internal';
 import { formatPlace, isOfHistory, parsePlace } from '../core/data-tokens.js';
 import { rangeAfter, rangeOf } from '../core/key-range.js';
 import type {
@@ -55,7 +62,7 @@ export class DataCalls<T> implements ReplicatedData<T> {
   }
 
   async scan(options: ScanOptions = {}): Promise<ScanPage<T>> {
-    const { prefix, from, before, limit = DEFAULT_LIMIT, page, ...read } = this.calls.of(options, SCAN);
+    const { prefix, from, before, limit = DEFAULT_LIMIT, page, ...read } = this.#scanOptions(options);
     checkLevel(read.level);
     integerOption('limit', limit, { min: 1, max: MAX_KEYS });
     const range = rangeOf(
@@ -84,13 +91,26 @@ export class DataCalls<T> implements ReplicatedData<T> {
     return { items, token, next: last && formatPlace('page', subject, { history, seq: 0, text: last }) };
   }
 
-  async *items(options: ScanOptions = {}): AsyncIterable<Item<T>> {
+  async *items(given: ScanOptions = {}): AsyncIterable<Item<T>> {
+    const options = this.#scanOptions(given);
     let { page } = options;
     do {
       const { items, next } = await this.scan({ ...options, page });
       yield* items;
       page = next;
     } while (page !== undefined);
+  }
+
+  #scanOptions(given: ScanOptions): ScanOptions {
+    const options = this.calls.of(given, SCAN);
+    // A request or a blob may stand for its signal elsewhere, but its `from` is the sender, and no key.
+    if (isBesideSignal(given, 'from'))
+      throw new InvalidOptionError(
+        'from',
+        options.from,
+        'a key, and not the sender of a request; pass only its { signal }',
+      );
+    return options;
   }
 
   watch(options: WatchOptions = {}): AsyncIterable<WatchEvent<T>> {

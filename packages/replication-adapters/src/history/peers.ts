@@ -39,7 +39,7 @@ export function peersOf(transport: Transport, membership: PeerTrust): Peers {
       }),
     async request(to, channel, body, options) {
       if (membership.trusts(to)) return transport.request(to, channel, body, options);
-      using limit = deadline(runtime, options.timeoutMs, options);
+      using limit = deadline(runtime, options.timeoutMs, { signal: options.signal });
       if (!(await abortable(membership.meet(to, limit.signal), limit.signal).catch(() => false)))
         throw untrusted(to);
       return await transport.request(to, channel, body, { ...options, timeoutMs: limit.remainingMs() });

@@ -85,7 +85,7 @@ export class LogMember {
     const to = membersAfter(membership.voters, request);
     if (this.#pending !== undefined) throw refused('another change is in progress; wait for it');
     const pending: Pending = (this.#pending = { to, waitingFor: [] });
-    using limit = deadline(this.runtime, request.timeoutMs, options);
+    using limit = deadline(this.runtime, request.timeoutMs, { signal: options.signal });
     using tenure = this.#untilReelected(term);
     using stop = linkSignals(limit.signal, tenure.signal);
     const call = (): StepOptions => ({

@@ -1,6 +1,6 @@
 import { deferred } from './deferred.js';
 import { DeadlineError } from '../errors/errors.js';
-import { numberOption } from '../values/options.js';
+import { BESIDE_SIGNAL, numberOption, optionNames } from '../values/options.js';
 import type { Runtime, Timer } from '../runtime.js';
 import { asError } from '../errors/thrown-values.js';
 
@@ -72,6 +72,9 @@ export interface LinkedSignal extends Disposable {
   abort(reason?: unknown): void;
 }
 
+const LINK_NAMES = ['abort'];
+const DEADLINE_NAMES = ['abort', 'remainingMs'];
+
 /**
  * A signal that aborts when any of `sources` does, with the same reason. Disposing it detaches it from them:
  * unlike `AbortSignal.any`, nothing depends on the garbage collector.
@@ -95,15 +98,20 @@ export function linkSignals(...sources: readonly (AbortSignal | undefined)[]): L
     detach.push(onAbort(source, follow));
   }
   if (controller.signal.aborted) dispose();
-  return {
+  const linked = {
     signal: controller.signal,
-    abort(reason) {
+    abort(reason?: unknown) {
       controller.abort(reason);
       dispose();
     },
     [Symbol.dispose]: dispose,
+    [BESIDE_SIGNAL]: LINK_NAMES,
   };
+  return linked;
 }
+
+/** A call's `{ signal, timeoutMs }` may stand for the options of a wait inside it, which gets its time as an argument. */
+const CALL_NAMES = ['timeoutMs'];
 
 /** A point in time at which a signal aborts. Dispose it when the work is done. */
 export interface Deadline extends LinkedSignal {
@@ -121,6 +129,7 @@ export function deadline(
   timeoutMs: number,
   options: { readonly signal?: AbortSignal | undefined; readonly what?: string } = {},
 ): Deadline {
+  optionNames('deadline', options, { signal: true, what: true }, CALL_NAMES);
   numberOption('timeoutMs', timeoutMs);
   const linked = linkSignals(options.signal);
   const due = runtime.monotonic() + timeoutMs;
@@ -134,17 +143,19 @@ export function deadline(
         { keepAlive: true },
       );
   linked.signal.addEventListener('abort', () => timer?.cancel());
-  return {
+  const limit = {
     signal: linked.signal,
     remainingMs: () => Math.max(0, due - runtime.monotonic()),
-    abort(reason) {
+    abort(reason?: unknown) {
       linked.abort(reason);
     },
     [Symbol.dispose]() {
       timer?.cancel();
       linked[Symbol.dispose]();
     },
+    [BESIDE_SIGNAL]: DEADLINE_NAMES,
   };
+  return limit;
 }
 
 /**
@@ -161,6 +172,11 @@ export function sleep(
   delayMs: number,
   options: { readonly signal?: AbortSignal | undefined; readonly keepAlive?: boolean | undefined } = {},
 ): Promise<void> {
+  try {
+    optionNames('sleep', options, { signal: true, keepAlive: true }, CALL_NAMES);
+  } catch (error) {
+    return Promise.reject(asError(error));
+  }
   const { signal, keepAlive = true } = options;
   const over = deferred();
   let timer: Timer | undefined;

@@ -11,7 +11,7 @@ export async function withDeadline<T>(
   work: (signal: AbortSignal) => PromiseLike<T>,
 ): Promise<T> {
   options.signal?.throwIfAborted();
-  using limit = deadline(runtime, options.timeoutMs, options);
+  using limit = deadline(runtime, options.timeoutMs, { signal: options.signal, what: options.what });
   return await abortable(work(limit.signal), limit.signal);
 }
 

@@ -60,21 +60,23 @@ export function functionOption<T>(option: string, value: T): T {
  * Checks that `options` is an object with no other names than those of `known`, so that a mistyped option is not ignored.
  * Throws {@link InvalidOptionError} with the known name that was likely meant, if any. A property that is `undefined` passes.
  * Where `signal` is an option, a lease, a deadline or the context of a task or step may stand for `{ signal }`.
- * `known` lists every option, which the compiler checks.
+ * `known` lists every option, which the compiler checks. `unused` are further names that pass, for a result that may stand for the options.
  */
 export function optionNames<T extends object>(
   place: string,
   options: T,
   known: { readonly [Name in keyof Required<T>]: true },
+  unused?: readonly string[],
 ): T {
   if (typeof options !== 'object' || (options as unknown) === null)
     throw new InvalidOptionError(place, options, 'an object of options');
   // Frequent calls come here too, so nothing is copied.
   for (const name in options) {
     if (Object.hasOwn(known, name) || !Object.hasOwn(options, name)) continue;
+    // This comes before the value is read, because a context computes some of its members.
+    if (unused?.includes(name) || (Object.hasOwn(known, 'signal') && isBesideSignal(options, name))) continue;
     const value: unknown = options[name];
     if (value === undefined) continue;
-    if (Object.hasOwn(known, 'signal') && bringsSignal(options)) break;
     const names = Object.keys(known);
     const meant = nearestName(name, names);
     // Only a number is quoted: any other value may be a secret.
@@ -86,12 +88,50 @@ export function optionNames<T extends object>(
   return options;
 }
 
-/** Whether Quorate has made this object around a signal. Such objects are copied and extended, so only their members tell. */
-function bringsSignal(given: object): boolean {
-  const isContext = 'gid' in given && 'branch' in given && 'op' in given;
-  return (
-    'signal' in given && (isContext || 'remainingMs' in given || 'chunks' in given || Symbol.dispose in given)
-  );
+/**
+ * {@link optionNames}, and a copy of the options that can be spread. A spread of a lease or a `Request` would lose its signal, which is a
+ * getter, and keep its other members.
+ */
+export function copyOptions<T extends object>(
+  place: string,
+  options: T,
+  known: { readonly [Name in keyof Required<T>]: true },
+  unused?: readonly string[],
+): T {
+  optionNames(place, options, known, unused);
+  const copy: Partial<T> = {};
+  for (const name in known) if (options[name] !== undefined) copy[name] = options[name];
+  return copy as T;
+}
+
+/**
+ * The member in which an object that Quorate makes around a signal lists its other names. A class has it on its prototype, beside the
+ * getter of `signal`, so that a copy which has lost the signal is refused.
+ */
+export const BESIDE_SIGNAL: unique symbol = /* @__PURE__ */ Symbol.for('@quorate/runtime#besideSignal');
+
+/** The names of a task's or step's context. It cannot list them itself: programs copy and proxy it in ways that a symbol would break. */
+const CONTEXT_NAMES = [
+  'gid',
+  'branch',
+  'op',
+  'seq',
+  'caller',
+  'useInput',
+  'undoesContract',
+  'input',
+  'outputs',
+  'output',
+  'attempt',
+  'progress',
+];
+const TASK_NAMES = ['id', 'isLastAttempt', 'createdAt', 'setProgress'];
+
+/** Whether Quorate has put `name` beside the signal of this object, or of the one that it is a copy of. */
+export function isBesideSignal(given: object, name: string): boolean {
+  if (BESIDE_SIGNAL in given) return (given[BESIDE_SIGNAL] as readonly string[]).includes(name);
+  if (!('gid' in given && 'branch' in given && 'op' in given)) return false;
+  return CONTEXT_NAMES.includes(name) || ('setProgress' in given && TASK_NAMES.includes(name));
 }
 
 /** The most bytes that an identifier may take on the wire. */

@@ -23,6 +23,8 @@ const CHOICE = {
   inputOnly: true,
 } as const;
 const FILTER = { ...CHOICE, withinMs: true } as const;
+/** A count may stand for the filter of what it counts. */
+const COUNT_NAMES = ['count', 'atLeast', 'overdue'];
 
 /**
  * The read-only questions of a dashboard: counts, pages, and rates. Given a wrapper in place of a coordinator, or one on a
@@ -33,11 +35,15 @@ export function surveySagas(coordinator: Pick<Coordinator, 'list'>): SagaSurvey 
   return {
     count: async (filter = {}) =>
       survey.count(optionNames('filter', filter, { definition: true, withinMs: true })),
-    unfinished: async (filter, ...page) => survey.unfinished(optionNames('filter', filter, FILTER), ...page),
-    troubled: async (filter, limit) => survey.troubled(optionNames('filter', filter, FILTER), limit),
-    ended: async (filter, ...page) => survey.ended(optionNames('filter', filter, FILTER), ...page),
+    unfinished: async (filter, ...page) =>
+      survey.unfinished(optionNames('filter', filter, FILTER, COUNT_NAMES), ...page),
+    troubled: async (filter, limit) =>
+      survey.troubled(optionNames('filter', filter, FILTER, COUNT_NAMES), limit),
+    ended: async (filter, ...page) =>
+      survey.ended(optionNames('filter', filter, FILTER, COUNT_NAMES), ...page),
     named: (key) => survey.named(key),
-    minutes: async (minutes, filter = {}) => survey.minutes(minutes, optionNames('filter', filter, CHOICE)),
+    minutes: async (minutes, filter = {}) =>
+      survey.minutes(minutes, optionNames('filter', filter, CHOICE, COUNT_NAMES)),
   };
 }
 

@@ -1,5 +1,6 @@
 /** The client of a task: a job queue on the rows of one definition. */
 import { identifierOption, InvalidOptionError } from '@quorate/runtime';
+import { copyOptions } from '@quorate/runtime/internal';
 import { callWith } from '@quorate/sql/internal';
 import { progressOf, snapshots } from '../../clients/snapshots.js';
 import { internalsOf } from '../../coordinator/client/internals.js';
@@ -89,12 +90,11 @@ export function taskClient<Input, Result, Progress, Tx>(
       return listed;
     },
     async result(id, options = {}) {
+      const limits = copyOptions('TaskClient.result', options, { timeoutMs: true, signal: true });
       const found = await observers.brief(identifierOption('id', id));
       if (found !== undefined) checkName(name, found);
-      // A `Request` has its signal in a getter, which a spread would lose.
-      const { signal } = options;
       const { status, reason, result, errors, erased } = await coordinator
-        .wait<Task>(id, withoutValues({ ...options, ...(signal && { signal }) }))
+        .wait<Task>(id, withoutValues(limits))
         .catch((error: unknown) => {
           throw errorOfWait(name, id, error);
         });
