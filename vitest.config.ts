@@ -36,6 +36,8 @@ export default defineConfig({
   // Vitest loads the global set-up in an environment of its own.
   environments: { __vitest__: { resolve: { conditions } } },
   test: {
+    // A test file from this cache resolves no imports, so `prebuilt` would leave changed sources uncompiled.
+    fsModuleCache: false,
     experimental: { vcsProvider: './scripts/changed-files.mjs' },
     // Half of all files wait for servers and processes most of the time, and the others use the cores meanwhile.
     maxWorkers: 2 * availableParallelism(),
