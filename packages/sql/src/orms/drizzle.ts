@@ -15,7 +15,8 @@ import { hasRolledBack, watchRollbacks } from './drizzle-rollbacks.js';
 
 /** A transaction of Drizzle on any of its drivers for PostgreSQL, MySQL or MariaDB. */
 export interface DrizzleTransaction {
-  execute(query: SQL): PromiseLike<unknown>;
+  /** The parameter is not Drizzle's `SQL`, because that class is one type in CommonJS and another in ES modules. */
+  execute(query: string | { getSQL(): unknown }): PromiseLike<unknown>;
   rollback(): never;
   transaction(work: never): Promise<unknown>;
 }

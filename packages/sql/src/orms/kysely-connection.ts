@@ -33,8 +33,8 @@ const savepoints = /* @__PURE__ */ processWide('sql#kyselySavepoints', () => ({
 type Result = Promise<QueryResult<unknown>>;
 
 /** See the top of this file. */
-export class KyselyConnection<Tables> {
-  readonly #trx: Transaction<Tables>;
+export class KyselyConnection {
+  readonly #trx: Transaction<unknown>;
   readonly #dialect: ServerDialect;
   /** Unknown until our first turn, which comes at once unless a statement is running. */
   #connection: DatabaseConnection | undefined;
@@ -44,7 +44,7 @@ export class KyselyConnection<Tables> {
   #rollbacksBeforeCalls = Infinity;
   #mayHaveMissedRollback = false;
 
-  constructor(trx: Transaction<Tables>, dialect: ServerDialect) {
+  constructor(trx: Transaction<unknown>, dialect: ServerDialect) {
     this.#trx = trx;
     this.#dialect = dialect;
     // Not at once, because this turn would delay a statement that follows at once. An ended transaction refuses the turn.

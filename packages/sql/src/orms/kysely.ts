@@ -12,7 +12,16 @@ import {
 import type { Transaction } from 'kysely';
 import { KyselyConnection } from './kysely-connection.js';
 
-const connections = new WeakMap<object, Pick<KyselyConnection<unknown>, 'add' | 'run'>>();
+const connections = new WeakMap<object, KyselyConnection>();
+
+/**
+ * A transaction of Kysely. This is not Kysely's own class, because before 0.29 that class is one type in CommonJS and another in
+ * ES modules.
+ */
+export interface KyselyTransaction {
+  readonly isTransaction: true;
+  withoutPlugins(): object;
+}
 
 /**
  * A Kysely transaction, for every function of this toolkit that takes a transaction.
@@ -20,20 +29,21 @@ const connections = new WeakMap<object, Pick<KyselyConnection<unknown>, 'add' | 
  * @param dialect `mysql` for MySQL and MariaDB; by default that of `trx`
  * @throws InvalidOptionError unless `trx` is what `db.transaction().execute((trx) => ...)` hands over
  */
-export function kyselyTransaction<Tables>(trx: Transaction<Tables>, dialect?: ServerDialect): SqlTransaction {
-  if ((trx as Partial<Transaction<Tables>> | undefined)?.isTransaction !== true) {
+export function kyselyTransaction(trx: KyselyTransaction, dialect?: ServerDialect): SqlTransaction {
+  if ((trx as Partial<KyselyTransaction> | undefined)?.isTransaction !== true) {
     throw new InvalidOptionError(
       'trx',
       trx,
       'a transaction of Kysely, as in db.transaction().execute((trx) => ...)',
     );
   }
+  const given = trx as Transaction<unknown>;
   // Plugins rename columns and parse values.
-  const plain = trx.withoutPlugins();
+  const plain = given.withoutPlugins();
   const spoken = ormDialect(dialect, dialectOf(plain));
   const real = realClient(trx, 'getExecutor');
   // Kysely makes an executor for each transaction.
-  const key = types.isProxy(real) ? transactionKey(trx, trx.getExecutor()) : real;
+  const key = types.isProxy(real) ? transactionKey(trx, given.getExecutor()) : real;
   const connection = connections.get(key) ?? new KyselyConnection(plain, spoken);
   connections.set(key, connection);
   return adoptWatched(key, {
@@ -49,7 +59,7 @@ export function kyselyTransaction<Tables>(trx: Transaction<Tables>, dialect?: Se
 }
 
 /** Told by how Kysely writes a name and a parameter. Nothing is sent. */
-function dialectOf<Tables>(trx: Transaction<Tables>): Dialect | undefined {
+function dialectOf(trx: Transaction<unknown>): Dialect | undefined {
   const { sql } = (trx as unknown as Transaction<{ a: { b: number } }>)
     .deleteFrom('a')
     .where('b', '=', 0)
