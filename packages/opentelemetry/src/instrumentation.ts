@@ -1,4 +1,4 @@
-import { type MeterProvider, metrics, trace, type TracerProvider } from '@opentelemetry/api';
+import { type MeterProvider, metrics, trace, type Tracer, type TracerProvider } from '@opentelemetry/api';
 import {
   choiceOption,
   functionOption,
@@ -65,6 +65,14 @@ const NAME = '@quorate/opentelemetry';
 const VERSION = '1.3.0';
 
 /**
+ * Asks for the global provider at each span. A tracer that is taken before the registration never gets a provider that another
+ * copy of the API registers, such as the copy of a CommonJS application.
+ */
+const GLOBAL_TRACER: Pick<Tracer, 'startSpan'> = {
+  startSpan: (...span) => trace.getTracer(NAME).startSpan(...span),
+};
+
+/**
  * Traces and metrics of every Quorate package in this process. It has the interface of OpenTelemetry's instrumentations, so it
  * goes where those of your web framework and database go: `new NodeSDK({ instrumentations: [new QuorateInstrumentation()] })`.
  * By itself it takes the providers that are registered globally. One is enough for a process.
@@ -97,7 +105,7 @@ export class QuorateInstrumentation {
     } = this.#config;
     const naming = namingOf(process.env);
     const withDatabases = hasOptedIn(process.env, 'database');
-    const tracer = (this.#tracers ?? trace.getTracerProvider()).getTracer(NAME);
+    const tracer = this.#tracers?.getTracer(NAME) ?? GLOBAL_TRACER;
     const meter = (this.#meters ?? metrics.getMeterProvider()).getMeter(NAME);
     this.#stop = [
       setTracer(createTracer(tracer, meter, { messages, sagaSampleRatio, naming, withDatabases })),
