@@ -1,5 +1,5 @@
-// Uses the tarball, which has only ES modules, from CommonJS: in a script and in Jest. Then builds, tests and runs both
-// templates of `nest new` with it.
+// Uses the tarball, which has only ES modules, from CommonJS: in a script, in Jest, and beside libraries that have both
+// formats. Then builds, tests and runs both templates of `nest new` with it.
 /* global fetch */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -7,11 +7,19 @@ import { once } from 'node:events';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePorts, freshDatabase } from '@quorate/testing';
-import { run } from '../packed.mjs';
+import { manifestOf, run, versionOf } from '../packed.mjs';
+import { environmentOf } from '../snippets.mjs';
 import { row } from './matrix.mjs';
 import { eventually, inProject, install, newProject, tarball, userEnv } from './project.mjs';
 
 const PROGRAMS = join(import.meta.dirname, 'programs');
+/** Our peers that have one build for CommonJS and another for ES modules, with the versions that do. */
+const DUAL_PACKAGES = {
+  kysely: `${manifestOf('sql').peerDependencies.kysely} <0.29.0`,
+  'drizzle-orm': manifestOf('sql').peerDependencies['drizzle-orm'],
+  '@openfeature/server-sdk': manifestOf('config-and-naming').peerDependencies['@openfeature/server-sdk'],
+  '@opentelemetry/api': '^1.10.0',
+};
 
 await row('a CommonJS script', async () => {
   const cwd = await commonJsProject();
@@ -25,6 +33,8 @@ await row('Jest with --experimental-vm-modules', async () => {
   assert.equal(JSON.parse(await inProject(project, [...jest, '--json'])).numPassedTests, 2);
 });
 
+for (const age of ['oldest', 'newest']) await row(`the ${age} dual packages`, () => tryDualPackages(age));
+
 await row('the template of Nest for ESM, with Vitest', () => tryNest('esm'));
 await row('the template of Nest for CommonJS, with Jest', () => tryNest('cjs'));
 
@@ -33,6 +43,26 @@ async function commonJsProject(...tools) {
   cpSync(join(PROGRAMS, 'commonjs'), project, { recursive: true });
   await install(project, await tarball(), ...tools);
   return project;
+}
+
+async function tryDualPackages(age) {
+  const libraries = await Promise.all(
+    Object.entries(DUAL_PACKAGES).map(([name, range]) => versionOf(name, [range], age)),
+  );
+  console.log(`      with ${libraries.join(', ')}`);
+  const project = newProject({ type: 'commonjs' });
+  cpSync(join(PROGRAMS, 'dual-packages.ts'), join(project, 'program.ts'));
+  await install(
+    project,
+    ...[await tarball(), ...libraries, '@opentelemetry/sdk-trace', 'pg', 'zod'],
+    ...['typescript', '@types/node@26', '@types/pg'],
+  );
+  await inProject(project, [
+    ...['node_modules/.bin/tsc', '--strict', '--skipLibCheck', '--target', 'es2022'],
+    ...['--types', 'node', '--module', 'nodenext', 'program.ts'],
+  ]);
+  const env = await environmentOf('DATABASE_URL');
+  assert.equal(await inProject(project, [process.execPath, 'program.js'], env), 'ok\n');
 }
 
 /** The template keeps its settings and scripts, and gets our module and a test of it. */
