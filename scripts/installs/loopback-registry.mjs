@@ -80,12 +80,13 @@ export async function startRegistry() {
     specOf: ({ name, version }) =>
       name === 'quorate' ? `${url}quorate/-/quorate-${version}.tgz` : `${name}@${version}`,
 
-    /** An empty project, and a function that adds packages to it with `npm` or `pnpm`. */
+    /** An empty project, with functions that run a command of `npm` or `pnpm` there, and that add packages. */
     project(manager) {
       const folder = newProject();
       const lines = [scope, 'ignore-scripts=true', 'audit=false', 'fund=false', 'update-notifier=false'];
       writeFileSync(join(folder, '.npmrc'), lines.join('\n'));
-      return { folder, add: (...specs) => inProject(folder, [...managers[manager], 'add', ...specs]) };
+      const command = (...args) => inProject(folder, [...managers[manager], ...args]);
+      return { folder, command, add: (...specs) => command('add', ...specs) };
     },
 
     close() {

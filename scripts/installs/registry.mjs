@@ -7,7 +7,7 @@ import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import semver from 'semver';
 import { build } from '../bundle.mjs';
-import { manifestOf } from '../packed.mjs';
+import { manifestOf, root } from '../packed.mjs';
 import { startRegistry } from './loopback-registry.mjs';
 import { check, row } from './matrix.mjs';
 import { inProject, runSnippet, snippetsIn } from './project.mjs';
@@ -30,6 +30,8 @@ const MAIN = [
 /** The first programs of the main packages import these too. */
 const SHARED = [SQL, '@quorate/transport', '@quorate/replicated-log', '@quorate/durable-log'];
 const PG = `pg@${manifestOf('sql').devDependencies.pg}`;
+/** The answer of `npm ls` if a package has another version of `sql` than its peer. */
+const INVALID_SQL = /ELSPROBLEMS.*invalid: @quorate\/sql/s;
 
 build();
 const workspace = await copyWorkspace();
@@ -93,24 +95,27 @@ async function installBesideQuorate() {
     await row(`${manager}: quorate finds the packages that are installed beside it`, async () => {
       const { folder, add } = registry.project(manager);
       await add(specOf('quorate'), ...OPTIONAL.map((name) => specOf(`@quorate/${name}`)));
-      for (const subpath of OPTIONAL.map((name) => `quorate/${name}`))
-        await inProject(folder, [process.execPath, '--eval', `require('${subpath}'); import('${subpath}')`]);
+      await loadOptional(folder);
     });
   }
+}
+
+async function loadOptional(folder) {
+  for (const subpath of OPTIONAL.map((name) => `quorate/${name}`))
+    await inProject(folder, [process.execPath, '--eval', `require('${subpath}'); import('${subpath}')`]);
 }
 
 /** Services that have installed the release update `sql` first, and then the rest. */
 async function mixVersions() {
   const services = [];
   for (const manager of MANAGERS) {
-    const [singles, whole] = [registry.project(manager), registry.project(manager)];
+    const [singles, whole, locks] = Array.from({ length: 3 }, () => registry.project(manager));
     await singles.add(PG, ...[SQL, ...ON_SQL].map(specOf));
     await whole.add(PG, specOf('quorate'));
-    services.push({ manager, singles, whole });
+    // The locks take `sql` as a peer.
+    await locks.add(PG, ...[SQL, '@quorate/distributed-lock'].map(specOf));
+    services.push({ manager, singles, whole, locks });
   }
-  // The locks take `sql` as a peer.
-  const locks = registry.project('pnpm');
-  await locks.add(PG, ...[SQL, '@quorate/distributed-lock'].map(specOf));
 
   await releaseOf('@quorate/hash-ring', 'patch');
   // Every package depends on the runtime, so an upgraded one brings a second copy of all that it needs.
@@ -118,8 +123,12 @@ async function mixVersions() {
   for (const { folder } of patches) await registry.publish(folder);
   const patchOf = (wanted) => patches.find(({ name }) => name === wanted);
 
-  for (const manager of MANAGERS)
-    await check(`${manager} upgrades the main packages together`, () => upgradeTogether(manager, patchOf));
+  for (const manager of MANAGERS) {
+    await check(`${manager} upgrades the main packages together`, () => upgradeMain(manager, patchOf));
+    await check(`${manager} upgrades quorate and the packages beside it`, () =>
+      upgradeQuorate(manager, patchOf),
+    );
+  }
   for (const { manager, singles, whole } of services) {
     const update = async ({ folder, add }, ...names) => {
       await add(...names.map((name) => registry.specOf(patchOf(name))));
@@ -140,34 +149,66 @@ async function mixVersions() {
       await runSinglesOn(patchOf(SQL));
     });
     await check(`${manager}: quorate runs on a database from another version of sql`, async () => {
-      await update(whole, SQL);
+      await whole.add(registry.specOf(patchOf(SQL)));
+      // npm installs this mix, but gives the patch to some packages whose peer is the earlier version.
+      if (manager === 'npm') await assert.rejects(whole.command('ls', '--all'), INVALID_SQL);
       assert.equal(await sqlVersionOf(whole, 'quorate'), release.get(SQL).version);
       await runSnippet(
         whole.folder,
         readFileSync(join(import.meta.dirname, 'programs/two-versions.mjs'), 'utf8'),
       );
     });
+    await check(`${manager}: the upgrade gives quorate and sql one version again`, async () => {
+      await upgradeAsPrinted(manager, whole, ['quorate', SQL].map(patchOf));
+      assert.equal(await sqlVersionOf(whole, 'quorate'), patchOf(SQL).version);
+    });
   }
 
   const minor = (await releaseOf(SQL, 'minor')).find(({ name }) => name === SQL);
   await registry.publish(minor.folder);
+  const locksOf = (wanted) => services.find(({ manager }) => manager === wanted).locks;
   await check('pnpm refuses the earlier locks beside another version of their peer sql', () =>
-    assert.rejects(locks.add(registry.specOf(minor)), /PEER_DEP_ISSUES/),
+    assert.rejects(locksOf('pnpm').add(registry.specOf(minor)), /PEER_DEP_ISSUES/),
   );
+  await check('npm installs that mix, and lists it as invalid', async () => {
+    await locksOf('npm').add(registry.specOf(minor));
+    await assert.rejects(locksOf('npm').command('ls', '--all'), INVALID_SQL);
+  });
 }
 
-/** A service with all main packages of the release upgrades them in one command. The first program of each runs. */
-async function upgradeTogether(manager, patchOf) {
-  const { folder, add } = registry.project(manager);
+/** A service with all main packages of the release upgrades them. The first program of each runs. */
+async function upgradeMain(manager, patchOf) {
+  const project = registry.project(manager);
   const all = [...MAIN, ...SHARED];
-  await add(PG, `ioredis@${manifestOf('distributed-lock').devDependencies.ioredis}`, ...all.map(specOf));
-  await add(...all.map((name) => registry.specOf(patchOf(name))));
+  await project.add(
+    PG,
+    `ioredis@${manifestOf('distributed-lock').devDependencies.ioredis}`,
+    ...all.map(specOf),
+  );
+  await upgradeAsPrinted(manager, project, all.map(patchOf));
+  for (const name of MAIN)
+    await runSnippet(project.folder, snippetsIn(name.replace('@quorate', 'packages'))[0]);
+}
+
+async function upgradeQuorate(manager, patchOf) {
+  const project = registry.project(manager);
+  const all = ['quorate', ...OPTIONAL.map((name) => `@quorate/${name}`)];
+  await project.add(...all.map(specOf));
+  await upgradeAsPrinted(manager, project, all.map(patchOf));
+  await loadOptional(project.folder);
+}
+
+/** Runs the two commands of the first step in the upgrade guide: one with the names of the packages, and one with their new versions. */
+async function upgradeAsPrinted(manager, { folder, command }, packages) {
+  const [step] = /^1\. \*\*Prepare\..*?^2\./ms.exec(readFileSync(join(root, 'docs/upgrading.md'), 'utf8'));
+  const [withNames, withVersions] = step.match(/(?<=`npm )\w+(?=`)/g);
+  await command(withNames, ...packages.map(({ name }) => name));
+  await command(withVersions, ...packages.map(registry.specOf));
   if (manager === 'npm') await inProject(folder, ['npm', 'ls', '--all']);
-  for (const name of all) {
-    const { version } = JSON.parse(readFileSync(join(folder, 'node_modules', name, 'package.json'), 'utf8'));
-    assert.equal(version, patchOf(name).version, name);
+  for (const { name, version } of packages) {
+    const installed = JSON.parse(readFileSync(join(folder, 'node_modules', name, 'package.json'), 'utf8'));
+    assert.equal(installed.version, version, name);
   }
-  for (const name of MAIN) await runSnippet(folder, snippetsIn(name.replace('@quorate', 'packages'))[0]);
 }
 
 async function releaseOf(changed, type) {
