@@ -217,7 +217,7 @@ describe.each(Object.entries(kinds))('the saga store on %s', (kind, open) => {
       rowOf({ record: { status: 'running', ...{ key } } }),
     );
     for (const row of queued) await store.begin(row);
-    const admit = (): Promise<void> => store.admit(definition, { total: 2, perKey: 1 });
+    const admit = () => store.backlog.admit(definition, { total: 2, perKey: 1 });
     await Promise.all([admit(), admit(), admit()]);
     await admit();
     const admitted = (await store.find({ definition, limit: 10 })).filter((saga) => saga.queued === false);

@@ -63,11 +63,11 @@ function client(
 }
 
 function locksOf(
-  options: LocksOptions & RedisBackendOptions = {},
+  { prefix, wait, ...options }: LocksOptions & RedisBackendOptions = {},
   over = client(),
   history?: LockHistory,
 ): Locks {
-  const backend: LockBackend = redisBackend(over, options);
+  const backend: LockBackend = redisBackend(over, { prefix, wait, runtime: options.runtime });
   const locks = createLocks(history?.backend(backend) ?? backend, options);
   made.add(locks);
   return locks;

@@ -37,11 +37,11 @@ function connect(ports = servers.map(({ port }) => port)): Redis[] {
 }
 
 function locksOf(
-  options: LocksOptions & RedlockOptions = {},
+  { prefix, nodeTimeoutMs = 10_000, ...options }: LocksOptions & RedlockOptions = {},
   history?: LockHistory,
   over = connect(),
 ): Locks {
-  const backend = redlockBackend(over, { nodeTimeoutMs: 10_000, ...options });
+  const backend = redlockBackend(over, { prefix, nodeTimeoutMs, runtime: options.runtime });
   const locks = createLocks(history?.backend(backend) ?? backend, options);
   made.add(locks);
   return locks;

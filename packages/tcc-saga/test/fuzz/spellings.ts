@@ -1,7 +1,8 @@
 // Writes a plot as JavaScript, in one of its many equivalent spellings. The text uses the `Stage` of `spelling-trial.ts` as `w`.
 import type { Part, Plot } from './plots.js';
 
-const RETRY = '{ attempts: 99, compensationAttempts: 99, minMs: 10, maxMs: 100, factor: 2, jitter: "full" }';
+const BACKOFF = 'minMs: 10, maxMs: 100, factor: 2, jitter: "full"';
+const RETRY = `{ attempts: 99, compensationAttempts: 99, ${BACKOFF} }`;
 const DAY = '86400000';
 
 /** Each part becomes an expression whose value is a promise or another thenable. */
@@ -61,7 +62,9 @@ return [main, ...Object.values(children)];\n}`;
       ignore: () => this.#request(name),
       task: () => {
         const run = `(name, context) => w.audience.showProgress(context).then(() => w.add("mark task " + name))`;
-        this.#children.push(`children.${name} = w.defineTask("${name}", ${run}, { retry: ${RETRY} });`);
+        this.#children.push(
+          `children.${name} = w.defineTask("${name}", ${run}, { retry: { attempts: 99, ${BACKOFF} } });`,
+        );
         return this.#call('child', `"${name}", children.${name}`, { input: `"${name}"` });
       },
       refusal: () => failing('w.refuse'),
