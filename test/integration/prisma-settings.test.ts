@@ -76,7 +76,7 @@ const CLIENTS = {
 
 function check(name: string, client: Parameters<typeof transactionOf>[0]): void {
   const stack: Stack = { db, transaction: transactionOf(client) };
-  transactionConformance({ name, runner: { describe, it }, open: () => db, ...stack });
+  transactionConformance({ name, runner: { describe, it }, open: () => db, transaction: stack.transaction });
   describe(`a transaction of ${name}`, () => {
     it.each(Object.entries({ ...IN_TRANSACTIONS, ...ON_SERVERS }))('%s', (_, path) => path(stack));
   });
