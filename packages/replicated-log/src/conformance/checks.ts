@@ -267,7 +267,8 @@ export const checks: readonly Check[] = [
       cluster.transfer(leader, silent);
       assert.equal(cluster.core(leader).status().transferee, undefined, 'a node that is down is not taken');
       cluster.connected = () => true;
-      cluster.transfer(leader, other);
+      // A core may finish the hand-over in its next output, so the status is read before that.
+      cluster.core(leader).transferLeadership(other);
       assert.equal(cluster.core(leader).status().transferee, other, 'the status shows a hand-over');
       cluster.transfer(leader, leader);
       assert.equal(cluster.core(leader).status().transferee, undefined, 'it can be called off');
