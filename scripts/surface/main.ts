@@ -1,8 +1,8 @@
 // Guards the public surface; see "Change the public surface" in docs/internals/releasing.md.
 //
-//   npm run generate -- api-reports [PACKAGE ...]   writes api/PACKAGE.api.txt, and compares with the last release
-//   npm run check -- api [PACKAGE ...]              writes nothing; a stale report fails too, and so does an undocumented option
-//   npm run generate -- api-reports --release       records what the manual of the last release shows, in api/releases/
+//   npm run generate -- api-reports [PACKAGE ...]        writes api/PACKAGE.api.txt, and compares with the last release
+//   npm run check -- api [PACKAGE ...]                   writes nothing; a stale report fails too, and so does an undocumented option
+//   npm run generate -- api-reports --release [COMMIT]   records what the manual of COMMIT or of the last release shows, in api/releases/
 import { existsSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -26,7 +26,7 @@ docs/upgrading.md, and list the line under that row in api/exceptions.json. Do n
 
 const root = join(import.meta.dirname, '../..');
 const api = join(root, 'api');
-const recordFile = join(api, 'releases', `${LAST_VERSION}.json`);
+const recordOf = (version: string): string => join(api, 'releases', `${version}.json`);
 const { values, positionals: names } = parseArgs({
   allowPositionals: true,
   options: {
@@ -35,7 +35,7 @@ const { values, positionals: names } = parseArgs({
   },
 });
 
-if (values.release) await record();
+if (values.release) await record(names[0] ?? LAST_RELEASE);
 const problems = values.release ? [] : await guard();
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length > 0 ? 1 : 0;
@@ -80,7 +80,7 @@ function updateReport(name: string, surface: Surface): string[] {
 
 function compareWithRelease(surface: Surface): string[] {
   const { sealed, excuses, problems: withoutRow } = readExceptions(root);
-  const release = JSON.parse(readFileSync(recordFile, 'utf8')) as Surface;
+  const release = JSON.parse(readFileSync(recordOf(LAST_VERSION), 'utf8')) as Surface;
   const packages = names.length > 0 ? names : undefined;
   const changes = new Set(incompatibleChanges(release, surface, { sealed, packages }));
   const excused = new Set(excuses.flatMap((excuse) => excuse.changes ?? []));
@@ -95,13 +95,15 @@ function compareWithRelease(surface: Surface): string[] {
 }
 
 /** Reads the release from git with today's compiler and libraries, so that their changes are not taken for ours. */
-async function record(): Promise<void> {
+async function record(commit: string): Promise<void> {
   using tree = mkdtempDisposableSync(join(tmpdir(), 'quorate-surface-'));
-  unpack(root, LAST_RELEASE, tree.path);
+  unpack(root, commit, tree.path);
+  const manifest = readFileSync(join(tree.path, 'packages/quorate/package.json'), 'utf8');
+  const { version } = JSON.parse(manifest) as { version: string };
   const files = readUserFiles(tree.path);
   linkModules(root, tree.path);
   const surface = documentedPart(await readSurface(publishedPackages(tree.path)), files, {
-    pagesOnly: LAST_VERSION.startsWith('1.'),
+    pagesOnly: version.startsWith('1.'),
   });
   const parts = (['entries', 'types', 'commands'] as const).map((part) => {
     const lines = sorted<unknown>(surface[part]).map(
@@ -109,5 +111,5 @@ async function record(): Promise<void> {
     );
     return `"${part}":{\n${lines.join(',\n')}\n}`;
   });
-  writeFileSync(recordFile, `{${parts.join(',\n')}}\n`);
+  writeFileSync(recordOf(version), `{${parts.join(',\n')}}\n`);
 }
