@@ -1,6 +1,7 @@
 // Completes the newest section of the changelogs that `changeset version` has written.
 
 const ENTRY = /^- (?!Uses `).*(?:\n+ {2}.*)*/gm;
+const SEVERAL = 'Several packages';
 
 /** Puts the date below the newest version. */
 export function withDate(changelog, date) {
@@ -9,19 +10,33 @@ export function withDate(changelog, date) {
 
 /**
  * The changelog of `quorate`, whose users notice the changes of all packages. Its newest section gets the newest entries of the `others`,
- * each once, in place of the list of versions that it uses.
+ * in place of the list of versions that it uses. An entry of several packages stands once, with their names.
  */
 export function withEntriesOf(changelog, others) {
   const [title, newest, ...older] = sectionsOf(changelog);
   const own = newest.replace(/^- Uses `.*\n?/m, '').replace(/### Patch Changes\s*$/, '');
-  const seen = new Set(own.match(ENTRY));
-  const parts = [own.trim()];
-  for (const [name, section] of others.map(sectionsOf)) {
-    const entries = (section.match(ENTRY) ?? []).filter((entry) => !seen.has(entry));
-    for (const entry of entries) seen.add(entry);
-    if (entries.length > 0) parts.push(`### ${headingOf(name)} ${headingOf(section)}`, entries.join('\n'));
+  const entries = others
+    .map(sectionsOf)
+    .flatMap(([name, section]) =>
+      (section.match(ENTRY) ?? [])
+        .filter((text) => !own.includes(text))
+        .map((text) => ({ text, name: headingOf(name), version: headingOf(section) })),
+    );
+  const parts = new Map([[SEVERAL, []]]);
+  for (const [text, [first, ...more]] of Map.groupBy(entries, (entry) => entry.text)) {
+    if (more.length === 0) parts.getOrInsert(`${first.name} ${first.version}`, []).push(text);
+    else parts.get(SEVERAL).push(withNames(text, [first, ...more]));
   }
-  return `${[title, ...parts, ...older].map((part) => part.trim()).join('\n\n')}\n`;
+  const added = parts
+    .entries()
+    .filter(([, texts]) => texts.length > 0)
+    .map(([heading, texts]) => `### ${heading}\n\n${texts.join('\n')}`);
+  return `${[title, own, ...added, ...older].map((part) => part.trim()).join('\n\n')}\n`;
+}
+
+function withNames(text, packages) {
+  const names = packages.map(({ name }) => `\`${name.replace('@quorate/', '')}\``);
+  return text.replace('- ', `- ${names.join(', ')}: `);
 }
 
 function sectionsOf(changelog) {
