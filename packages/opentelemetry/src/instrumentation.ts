@@ -62,7 +62,7 @@ export interface QuorateInstrumentationConfig {
 
 const NAME = '@quorate/opentelemetry';
 /** Written by `npm run release:version`. */
-const VERSION = '1.3.0';
+const VERSION = '2.0.0';
 
 /**
  * Asks for the global provider at each span. A tracer that is taken before the registration never gets a provider that another
