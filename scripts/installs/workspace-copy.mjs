@@ -1,5 +1,5 @@
 // A temporary copy of the built workspace, in which versions can change.
-import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writePages } from '../docs/packed-manual.mjs';
 import { published, root } from '../packed.mjs';
@@ -36,8 +36,9 @@ export async function copyWorkspace() {
       writeFileSync(join(copy, '.changeset/rehearsal.md'), `---\n'${name}': ${type}\n---\n\nA rehearsal.\n`);
     },
 
-    /** Runs `release:version`, and returns the packages that got a new version. */
+    /** Runs `release:version` if a changeset waits, and returns the packages that got a new version. */
     async version() {
+      if (globSync('.changeset/!(README).md', { cwd: copy }).length === 0) return [];
       const before = packages();
       await inProject(copy, ['npm', 'run', 'release:version']);
       return packages().filter(({ version }, at) => version !== before[at].version);
