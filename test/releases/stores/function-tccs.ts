@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
-import { DIALECTS, type Store, until } from '../store.js';
+import { DIALECTS, type Store, until, withFixedStack } from '../store.js';
 import { rests } from './function-sagas.js';
 
 async function openTccs(site: Site, dialect: Dialect, isDown: boolean) {
@@ -20,7 +20,7 @@ async function openTccs(site: Site, dialect: Dialect, isDown: boolean) {
     branch: string;
     output: unknown;
   }): void => {
-    if (isDown) throw new Error('down');
+    if (isDown) throw withFixedStack(new Error('down'));
     calls.push([gid, op, branch, output].join(' ').trim());
   };
   const booking = defineTcc(
