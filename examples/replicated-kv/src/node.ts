@@ -16,7 +16,8 @@ import { createApi } from './node/api.ts';
 import { CORE_NAMES, coreOf, isCoreName } from './node/cores.ts';
 import { isLinkName, LINK_NAMES, linkOf, needsBroker } from './node/links.ts';
 
-const CLOSE_WITHIN_MS = 5_000;
+/** A leader may wait five seconds for a successor, as when all nodes stop together. */
+const CLOSE_WITHIN_MS = 10_000;
 
 const {
   id,
