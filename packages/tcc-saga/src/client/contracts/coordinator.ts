@@ -371,8 +371,7 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    * Ends a hopeless saga as it stands, and records who did so and why. No step, compensation or hook runs,
    * and no coordinator needs to hold its definition. A step in flight may still take effect. Its running
    * children are cancelled, and its parent goes on. Its status and outcome have `forced`. Repeating the call
-   * is harmless. It takes a TCC only if a barrier refuses its decision. Such a TCC ends as `cancelled`, or
-   * with `as: 'completed'` as `confirmed`. The call needs no slot.
+   * is harmless. A TCC ends as `cancelled`, or with `as: 'completed'` as `confirmed`. The call needs no slot.
    * @throws SagaNotFoundError if there is no such saga, or it has ended by itself
    */
   forceEnd(id: string, options: ForceEndOptions): Promise<void>;
