@@ -71,7 +71,11 @@ const EXPECTED = {
   trip: { takes: ['DATABASE_URL'], prints: /completed: paid 200[^]*cancelled Milan\n +compensated/ },
 };
 
-const SERVERS = { DATABASE_URL: 'postgres', MYSQL_URL: 'mysql', REDIS_URL: 'redis' };
+const SERVERS = {
+  DATABASE_URL: () => isolated('postgres'),
+  MYSQL_URL: () => isolated('mysql'),
+  REDIS_URL: () => isolated('redis', { settings: { appendonly: 'yes' } }),
+};
 const [port] = await claimPorts(7_100, [1, 2, 3, 4, 5, 6, 7, 8]);
 const withoutServers = Object.fromEntries(
   Object.keys(userEnv)
@@ -103,7 +107,7 @@ for (const name of examples()) {
       );
     if (takes === undefined) return;
     // Some examples create databases with fixed names, so each gets private servers.
-    const servers = await Promise.all(takes.map((variable) => isolated(SERVERS[variable])));
+    const servers = await Promise.all(takes.map((variable) => SERVERS[variable]()));
     try {
       const urls = Object.fromEntries(takes.map((variable, at) => [variable, servers[at].url]));
       for (const id of ['first', 'second']) await start(project, expected, urls, id);
