@@ -141,8 +141,10 @@ it('reads the log over TLS', async () => {
   expect(run.codes()).toEqual([]);
 
   await run.close();
+  // This version names its host in the handshake, where Node refuses an IP address.
+  const uri = source.readerUrl.replace('127.0.0.1', 'localhost');
   const old = followMysql(source, copy, ['item'], {
-    connect: () => connectWithOldest({ uri: source.readerUrl, ssl: { ca: authority.pem } }),
+    connect: () => connectWithOldest({ uri, ssl: { ca: authority.pem } }),
   });
   await expect.poll(old.messages).toMatch(/INVALID_OPTION.*mysql2 3\.14\.4 or later/);
 });
