@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
 import { allEnded, balancer, contractOf, participant, recordIn, SECRET } from './harness/participant.js';
-import { backup, database, replica, sql } from './harness/servers.js';
+import { backup, database, databaseToDump, replica, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/tcc-saga/restores.md#restore-a-participant');
@@ -33,7 +33,7 @@ function resending(sagas: object[], { since, ordersUrl, stockUrl }, replace = {}
 }
 
 it('a restored participant gets each lost call once, and later steps do not run again', async () => {
-  const [ordersUrl, stockUrl] = [await database(), await database()];
+  const [ordersUrl, stockUrl] = [await database(), await databaseToDump()];
   const [reserved, released] = [await ledgerIn(stockUrl, 'reserved'), await ledgerIn(stockUrl, 'released')];
   const charged = await ledgerIn(ordersUrl);
   const startStock = () =>
@@ -112,7 +112,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
 });
 
 it('no reservation is shipped for another order, although the participant issues serial ids', async () => {
-  const [ordersUrl, stockUrl] = [await database(), await database()];
+  const [ordersUrl, stockUrl] = [await database(), await databaseToDump()];
   await sql(stockUrl, `create table reservation (id serial primary key, n int, fate text default '')`);
   const reserving = defineParticipant('reserve', { input: z.number(), output: z.number() });
   const shipping = defineParticipant('ship', { input: z.object({ n: z.number(), id: z.number() }) });

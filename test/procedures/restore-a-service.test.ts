@@ -3,7 +3,7 @@ import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { afterFirstKept, orderedReplay } from './harness/ordered-replay.js';
 import { procedure } from './harness/page.js';
-import { backup, sql } from './harness/servers.js';
+import { backup, databaseToDump, sql } from './harness/servers.js';
 import { eventOf, KEEPING, shop, warnings } from './harness/shop.js';
 import { traffic, until } from './harness/traffic.js';
 
@@ -18,7 +18,7 @@ const isNight = process.env['TEST_TIER'] === 'night';
 it.each(isNight ? brokers : brokers.slice(0, 1))(
   'on %s, a restored service gets each event once and in order',
   async (broker) => {
-    const site = await shop(broker);
+    const site = await shop(broker, databaseToDump);
     let stock = await site.stock();
     const orders = await site.orders(KEEPING);
     const requests = traffic((n) => orders.publish(eventOf(n)));

@@ -1,6 +1,7 @@
 import { identifierOption } from '@quorate/runtime';
 import pg from 'pg';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
+import { newestBuild } from './newest-builds.js';
 import { postgres } from './services/postgres.js';
 import { fetchedPostgres, ServiceUnavailableError, wantsNewest } from './source.js';
 import { nextPostgresTemplate } from './templates.js';
@@ -30,7 +31,9 @@ export async function startPostgres({
   ...options
 }: PostgresOptions = {}): Promise<OwnPostgres> {
   for (const name of databases) identifierOption('databases', name);
-  const local = recent || wantsNewest(postgres) ? undefined : postgres.locate();
+  const local = recent
+    ? undefined
+    : postgres.locate(wantsNewest(postgres) ? newestBuild('postgres') : undefined);
   const source =
     local === undefined
       ? await fetchedPostgres()

@@ -5,7 +5,7 @@ import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { BrokerOptions } from '@quorate/brokers';
-import { freshDatabase, isolated } from '@quorate/testing';
+import { freshDatabase, isolated, startPostgres } from '@quorate/testing';
 import pg from 'pg';
 import { quorate } from 'quorate';
 import { onTestFinished } from 'vitest';
@@ -16,6 +16,14 @@ export async function database(kind: 'postgres' | 'mysql' | 'mongodb' = 'postgre
   const fresh = await freshDatabase(kind);
   onTestFinished(() => fresh.drop());
   return fresh.url;
+}
+
+/** A database for {@link backup}. The build of `npm run check -- newest` has no `pg_dump`, so there it is on conda-forge's PostgreSQL. */
+export async function databaseToDump(): Promise<string> {
+  if (process.env['QUORATE_NEWEST'] === undefined) return database();
+  const instance = await startPostgres({ recent: true });
+  onTestFinished(() => instance.stop());
+  return instance.url;
 }
 
 /** A server for this test alone, which it may kill or restart. */

@@ -19,8 +19,8 @@ export function eventOf(n: number, topic = 'order.placed') {
   return { topic, key, payload: { key, n } };
 }
 
-export async function shop(broker: BrokerName) {
-  const [site, ordersUrl, stockUrl] = [await brokerSite(broker), await database(), await database()];
+export async function shop(broker: BrokerName, stockDatabase: () => Promise<string> = database) {
+  const [site, ordersUrl, stockUrl] = [await brokerSite(broker), await database(), await stockDatabase()];
   const ledger = await ledgerIn(stockUrl);
   const record = (tx, { payload }) => ledger.record(tx, payload);
   /** The numbers of the events for tomorrow. */
