@@ -89,7 +89,10 @@ interface MongoStatus {
 }
 
 async function onMongodb(): Promise<Server> {
-  const server = await isolated('mongodb');
+  // By default, an index keeps deleted entries for five minutes, and its file grows long after that even if the same documents
+  // are only updated. A short history makes the sizes level off early, as the shop's short retention does for the rows.
+  const settings = { setParameter: 'minSnapshotHistoryWindowInSeconds=5' };
+  const server = await isolated('mongodb', { settings });
   const client = new MongoClient(server.url);
   const db = client.db('shop');
   return {
