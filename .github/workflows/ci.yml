@@ -78,7 +78,7 @@ jobs:
           --health-interval 5s
           --health-retries 30
     env:
-      MYSQL_URL: mysql://root:secret@mysql:3306/mysql
+      MYSQL_URL: mysql://root:secret@mysql:3306/mysql?allowPublicKeyRetrieval=true
     steps:
       - uses: actions/checkout@v4
         with:

@@ -1,5 +1,6 @@
 // @tier night
 import { pgDatabase } from '@quorate/sql/pg';
+import { withLogin } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import { expect, it, onTestFinished } from 'vitest';
 import { follow } from './harness/copies.js';
@@ -29,11 +30,7 @@ async function prepared() {
   );
   await requests.more();
 
-  const from = Object.assign(new URL(url), {
-    username: 'copier',
-    password: 'secret',
-    pathname: '/shop',
-  }).href;
+  const from = withLogin(new URL('/shop', url).href, 'copier', 'secret');
   const copy = await database();
   const replace = { '--from mysql://…': `--from ${from}`, '--to postgres://…': `--to ${copy}` };
   const prepare = () => running.attempt('--prepare', { replace: { ...replace, ' > tables.sql': '' } });

@@ -1,4 +1,5 @@
 // An account of its own on a shared server, whose rights can be taken away while its connections stay open.
+import { withLogin } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import { createConnection } from 'mysql2/promise';
 import pg from 'pg';
@@ -91,6 +92,5 @@ export async function openAccount(
   server: keyof typeof ACCOUNTS,
   ...[url, name, defer]: Parameters<Open>
 ): Promise<Account> {
-  const own = Object.assign(new URL(url), { username: name, password: name });
-  return { ...(await ACCOUNTS[server](url, name, defer)), url: own.href };
+  return { ...(await ACCOUNTS[server](url, name, defer)), url: withLogin(url, name, name) };
 }

@@ -1,5 +1,6 @@
 // Checks the books once the killed workers have no connection left.
 import { sleep, systemRuntime } from '@quorate/runtime';
+import { withLogin } from '@quorate/testing';
 import { type Bank, type BankUrls, moneyIn, TOTAL } from '../src/bank.ts';
 
 /** Creates a user for the workers, so that their connections can be told from others. Returns its addresses. */
@@ -7,8 +8,7 @@ export async function createWorkerUser({ postgres, mysql }: Bank, urls: BankUrls
   await postgres.query(`create user worker superuser password 'worker'`);
   await mysql.query(`create user worker identified by 'worker'`);
   await mysql.query(`grant all on *.* to worker`);
-  const asWorker = (url: string): string =>
-    Object.assign(new URL(url), { username: 'worker', password: 'worker' }).href;
+  const asWorker = (url: string): string => withLogin(url, 'worker', 'worker');
   return { postgres: asWorker(urls.postgres), mysql: asWorker(urls.mysql) };
 }
 

@@ -16,6 +16,7 @@ export type { ServiceName } from './descriptor.js';
 export { startEtcdMembers } from './etcd-members.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
 export type { Instance, InstanceOptions } from './instance.js';
+export { withLogin } from './login.js';
 export {
   type MongoCluster,
   type MongoReplicaSet,

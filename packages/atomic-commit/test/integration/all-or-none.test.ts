@@ -12,6 +12,7 @@ import { deferred, errorCode } from '@quorate/runtime';
 import { type SqlTransaction, UnknownOutcomeError } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
+import { withLogin } from '@quorate/testing';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { createPool } from 'mysql2/promise';
 import { Client, Pool } from 'pg';
@@ -45,8 +46,7 @@ function managerOf(participants: readonly Participant[], options: Partial<Transa
   return manager;
 }
 
-const as = (url: string, user: string) =>
-  Object.assign(new URL(url), { username: user, password: user }).href;
+const as = (url: string, user: string) => withLogin(url, user, user);
 
 it('refuses a statement after the commit, and does not say that nothing took effect', async () => {
   const sides = [bank.orders, bank.stock] as const;

@@ -94,7 +94,8 @@ it('on MySQL, another server lifts the fences once, and a table without row lock
   // Each tenant has a database with a table of the same name.
   const stockOf = async (tenant: string, engine: string) => {
     await db.query(`create database ${tenant}`);
-    await db.query(`create table ${tenant}.stock (id int primary key) engine = ${engine} select 1 as id`);
+    await db.query(`create table ${tenant}.stock (id int primary key) engine = ${engine}`);
+    await db.query(`insert into ${tenant}.stock values (1)`);
     const own = createPool(server.url.replace(/mysql$/, tenant));
     onTestFinished(() => own.end());
     return mysqlDatabase(own).transaction((tx) =>

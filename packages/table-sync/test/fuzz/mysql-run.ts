@@ -6,7 +6,7 @@ import { syncSchema } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { SerialQueue, withDeadline } from '@quorate/runtime/internal';
 import { migrate, mysqlErrorNumber } from '@quorate/sql';
-import { type Instance, isolated } from '@quorate/testing';
+import { type Instance, isolated, withLogin } from '@quorate/testing';
 import { type Follower, openCopy, type Request, startFollower } from './mysql-follower.js';
 import { differences, judge, type Sighting, type State } from './mysql-oracle.js';
 import { hidesCascades, needsCleaning, type Plan } from './mysql-plan.js';
@@ -307,7 +307,7 @@ class World implements Stage {
     this.note('a run starts');
     const follower = await startFollower({
       name: this.#name,
-      urls: { source: at(this.url, { username: 'reader', password: 'reader' }), copy: this.#copyUrl },
+      urls: { source: withLogin(this.url, 'reader', 'reader'), copy: this.#copyUrl },
       tables: this.#followed.map(({ name }) => name),
       usesPromises: plan.usesPromises,
       cleans: needsCleaning(plan),

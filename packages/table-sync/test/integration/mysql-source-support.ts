@@ -7,7 +7,7 @@ import {
   type SyncTarget,
 } from '@quorate/table-sync';
 import type { SqlRow } from '@quorate/sql';
-import { type Instance, isolated } from '@quorate/testing';
+import { type Instance, isolated, withLogin } from '@quorate/testing';
 import { createConnection } from 'mysql2/promise';
 import { expect, onTestFinished } from 'vitest';
 import type { Place } from './sync-support.js';
@@ -51,7 +51,7 @@ export async function sourceOn(
   const url = Object.assign(new URL(server.url), { pathname: `/${name}` }).href;
   return {
     url,
-    readerUrl: Object.assign(new URL(url), { username: 'reader', password: 'reader' }).href,
+    readerUrl: withLogin(url, 'reader', 'reader'),
     sql,
   };
 }
