@@ -1,12 +1,15 @@
 import { existsSync } from 'node:fs';
 import { cp, stat, writeFile } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { askBroker } from './broker.js';
 import { withPostgres } from './fresh-database.js';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { postgres } from './services/postgres.js';
 import { ServiceUnavailableError, sourceOf } from './source.js';
 import { Supervisor } from './supervised.js';
+
+/** Segments of the log, slots, and files that belong to the running server or come and go. */
+const NOT_COPIED = /\/(?:pg_wal\/[0-9A-F]{24}|pg_replslot\/|pgsql_tmp|pg_internal\.init|postmaster\.pid)/;
 
 /** Starts a PostgreSQL server that follows `primary`, a server of `isolated('postgres')`, as its streaming replica. */
 export async function startStandby(
@@ -46,11 +49,7 @@ function copyInBackupMode(url: string): Promise<string> {
     const supervisor = Supervisor.shared();
     const copy = await supervisor.folder('quorate-base-backup-');
     await ask(`select pg_backup_start('standby', fast => true)`);
-    await cp(original, copy, {
-      recursive: true,
-      filter: (path) =>
-        !['pg_wal', 'pg_replslot'].includes(basename(dirname(path))) && !path.endsWith('postmaster.pid'),
-    });
+    await cp(original, copy, { recursive: true, filter: (path) => !NOT_COPIED.test(path) });
     const label = await ask('select labelfile from pg_backup_stop(wait_for_archive => false)');
     await writeFile(join(copy, 'backup_label'), label);
     await writeFile(join(copy, 'standby.signal'), '');

@@ -421,7 +421,9 @@ describe('says what to do', () => {
 
   test('when the server keeps no logical log', async () => {
     await using replica = await isolated('postgres', { settings: { wal_level: 'replica' } });
-    expect(await codeOf(changesOf('level', { connect: connectTo(replica.url) }))).toBe('WAL_LEVEL_TOO_LOW');
+    // PostgreSQL 19 raises the level by itself, so the next check is the one that fails.
+    const expected = Number.parseInt(replica.version) < 19 ? 'WAL_LEVEL_TOO_LOW' : 'PUBLICATION_MISSING';
+    expect(await codeOf(changesOf('level', { connect: connectTo(replica.url) }))).toBe(expected);
   });
 
   test('when the server has deleted log that the slot needs', async () => {
