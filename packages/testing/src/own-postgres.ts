@@ -1,9 +1,9 @@
 import { identifierOption } from '@quorate/runtime';
 import pg from 'pg';
+import { askBroker } from './broker.js';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
-import { newestBuild } from './newest-builds.js';
 import { postgres } from './services/postgres.js';
-import { fetchedPostgres, ServiceUnavailableError, wantsNewest } from './source.js';
+import { fetchedPostgres, ServiceUnavailableError, type Source, sourceOf, wantsNewest } from './source.js';
 import { nextPostgresTemplate } from './templates.js';
 
 /** Options of {@link startPostgres}. */
@@ -31,13 +31,7 @@ export async function startPostgres({
   ...options
 }: PostgresOptions = {}): Promise<OwnPostgres> {
   for (const name of databases) identifierOption('databases', name);
-  const local = recent
-    ? undefined
-    : postgres.locate(wantsNewest(postgres) ? newestBuild('postgres') : undefined);
-  const source =
-    local === undefined
-      ? await fetchedPostgres()
-      : ({ kind: 'program', origin: 'local binary', program: local } as const);
+  const source = await (recent ? fetchedPostgres() : usualPostgres());
   if (source === undefined) throw new ServiceUnavailableError(postgres, 'this platform');
   const instance = await startInstance(postgres, source, { ...nextPostgresTemplate(), ...options });
   try {
@@ -53,6 +47,12 @@ export async function startPostgres({
       return url.href;
     },
   });
+}
+
+async function usualPostgres(): Promise<Source | undefined> {
+  if (wantsNewest(postgres)) return askBroker('source', 'postgres') ?? sourceOf(postgres);
+  const program = postgres.locate();
+  return program === undefined ? fetchedPostgres() : { kind: 'program', origin: 'local binary', program };
 }
 
 async function createDatabases(url: string, names: readonly string[]): Promise<void> {
