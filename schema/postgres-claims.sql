@@ -33,7 +33,7 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, true)
+        where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
           and ($6::boolean or s.attempts = 0) 
@@ -70,7 +70,7 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, true)
+        where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
           and ($6::boolean or s.attempts = 0) and (lease_owner is null or not exists (select 1 from saga_instance_worker where owner = 'note lease ' || encode(sha256(convert_to(concat_ws(' ', id, extract(epoch from created_at)::numeric(20, 6), fence + coalesce(queued, 0)), 'UTF8')), 'hex') and expires_at > (date_part('epoch', statement_timestamp()) * 1000)::bigint))

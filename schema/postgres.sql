@@ -442,7 +442,7 @@ CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE e
 CREATE INDEX saga_instance_history ON saga_instance USING btree (definition, COALESCE(reason, ''::text), created_at, id) WHERE ended_at IS NOT NULL;
 CREATE INDEX saga_instance_line ON saga_instance USING btree (aside_key, priority DESC, GREATEST(aside_due_at, created_at), created_at) WHERE (aside_fence - fence) = 0;
 CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
-CREATE INDEX saga_instance_ready ON saga_instance USING btree (definition, version, priority, next_run_at) WHERE COALESCE(ended_at IS NULL, true);
+CREATE INDEX saga_instance_ready ON saga_instance USING btree (definition, version, priority, next_run_at) WHERE COALESCE(ended_at IS NULL, true) OR num_nulls(ended_at) = 1;
 CREATE INDEX saga_instance_trouble ON saga_instance USING btree (status, definition) WHERE status = 'stuck'::text OR status = 'compensated'::text OR status = 'cancelled'::text;
 CREATE INDEX saga_instance_turn ON saga_instance USING btree (definition, priority, limit_key, created_at) WHERE queued = 1 AND ended_at IS NULL;
 
@@ -1284,7 +1284,7 @@ begin
 end
 $function$;
 
--- Written by migration 12 of quorate_tcc_saga.
+-- Written by migration 19 of quorate_tcc_saga.
 CREATE OR REPLACE FUNCTION saga_instance_claim(text, text[], integer[], integer, double precision, boolean, smallint[], double precision[], text)
  RETURNS TABLE(rank integer, id text, definition text, version integer, shape text, status text, reason text, input text, state text, fence bigint, attempts integer, mail_count integer, queued smallint, server text, mail text, created_ms double precision, pruned_ms double precision, now_ms double precision, remaining_ms double precision)
  LANGUAGE plpgsql
@@ -1309,7 +1309,7 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, true)
+        where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
           and ($6::boolean or s.attempts = 0)
@@ -1345,7 +1345,7 @@ returning array_position((select ids from due), s.id) as rank,
 end
 $function$;
 
--- Written by migration 17 of quorate_tcc_saga.
+-- Written by migration 19 of quorate_tcc_saga.
 CREATE OR REPLACE FUNCTION saga_instance_refill(worker text, names text[], versions integer[], spare integer, lease_ms double precision, backdated_ms bigint, priorities smallint[], starts_ms double precision[], ids text[], fences bigint[], states text, known_states text, known_server text)
  RETURNS SETOF text
  LANGUAGE plpgsql
@@ -1398,7 +1398,7 @@ begin
           lateral (
             select s.id, s.next_run_at
             from saga_instance s
-            where coalesce(s.ended_at is null, true)
+            where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
               and s.definition = w.definition and s.version = w.version and s.priority = w.priority
               and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
             order by s.next_run_at
@@ -1443,7 +1443,7 @@ begin
 end
 $function$;
 
--- Written by migration 4 of quorate_tcc_saga.
+-- Written by migration 19 of quorate_tcc_saga.
 CREATE OR REPLACE FUNCTION saga_instance_store(text[], bigint[], text[], text[], text[], text[], text[], integer[], double precision[], integer[], text[], integer[], text[], text[], text[], text[], text[], text[], text[], text[], text[], text)
  RETURNS TABLE(at integer, mail text, locked integer)
  LANGUAGE plpgsql
@@ -1488,9 +1488,10 @@ with given as (
     ended_at = case when u.why = 'end' then clock_timestamp() end
   from given u
   -- The rows must be found by primary key. A plain `ended_at is null` lets the planner scan all of saga_instance_due, which
-  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows. PostgreSQL 19 sees through a
+  -- coalesce, but not through a `case`.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
-    and coalesce(s.ended_at is null, false)
+    and case when s.ended_at is null then true else false end
     -- A cancellation that the writer does not know yet keeps a saga from completing.
     and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
@@ -1524,7 +1525,7 @@ select u.at::integer, news.mail, 1
 from given u,
   lateral (
     select s.mail from saga_instance s
-    where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
+    where s.id = u.id and s.fence = u.fence and case when s.ended_at is null then true else false end and s.mail_count > u.mail_count
     limit 1
   ) news
 where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored);

@@ -122,6 +122,11 @@ export const tccSagaSchema: MigrationSet = {
       name: 'id of the database',
       sql: { postgres: sql['saga-18.postgres'], mysql: sql['saga-18.mysql'], sqlite: sql['saga-18.sqlite'] },
     },
+    {
+      id: 19,
+      name: 'plans for PostgreSQL 19',
+      sql: { postgres: sql['saga-19.postgres'], mysql: 'do 0', sqlite: 'select 1' },
+    },
   ],
 };
 

@@ -7,7 +7,7 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, true)
+        where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
           and ($6::boolean or s.attempts = 0) {unlessExtended}

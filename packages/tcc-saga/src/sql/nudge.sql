@@ -2,5 +2,5 @@
 update saga_instance
 set nudged = 1,
   next_run_at = case when lease_owner is null then least(next_run_at, clock_timestamp()) else next_run_at end
--- See store.sql for the coalesce.
-where id = $1 and coalesce(ended_at is null, false)
+-- See store.sql for the `case`.
+where id = $1 and case when ended_at is null then true else false end

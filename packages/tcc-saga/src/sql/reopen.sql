@@ -8,7 +8,7 @@ set attempts = attempts + (fence < $2::bigint)::int,
   next_run_at = clock_timestamp(),
   deadline_at = case when deadline_at is not null
     then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end
--- See store.sql for the coalesce.
-where id = $1 and coalesce(ended_at is null, false) and strpos(state::text, $5) > 0
+-- See store.sql for the `case`.
+where id = $1 and case when ended_at is null then true else false end and strpos(state::text, $5) > 0
   and (lease_owner = $3 and fence <= $2::bigint or lease_owner is null and fence < $2::bigint)
 returning id

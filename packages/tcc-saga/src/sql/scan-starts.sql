@@ -5,7 +5,7 @@ select date_part('epoch', statement_timestamp()) * 1000 as now_ms,
   (
     select date_part('epoch', s.next_run_at) * 1000
     from saga_instance s
-    where coalesce(s.ended_at is null, true)
+    where (coalesce(s.ended_at is null, true) or num_nulls(s.ended_at) = 1)
       and s.definition = lane.definition and s.version = lane.version and s.priority = lane.priority
       and s.next_run_at between to_timestamp(lane.from_ms / 1000) and statement_timestamp()
     order by s.next_run_at

@@ -30,9 +30,10 @@ with given as (
     ended_at = case when u.why = 'end' then clock_timestamp() end
   from given u
   -- The rows must be found by primary key. A plain `ended_at is null` lets the planner scan all of saga_instance_due, which
-  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows. PostgreSQL 19 sees through a
+  -- coalesce, but not through a `case`.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
-    and coalesce(s.ended_at is null, false)
+    and case when s.ended_at is null then true else false end
     -- A cancellation that the writer does not know yet keeps a saga from completing.
     and not ({yieldsToCancel} and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
@@ -66,7 +67,7 @@ select u.at::integer, news.mail, 1
 from given u,
   lateral (
     select {newMail} as mail from saga_instance s
-    where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
+    where s.id = u.id and s.fence = u.fence and case when s.ended_at is null then true else false end and s.mail_count > u.mail_count
     limit 1
   ) news
 where {yieldsToCancel} and u.id in (select id from held) and u.at not in (select at from stored)

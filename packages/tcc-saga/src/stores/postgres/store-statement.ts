@@ -15,7 +15,7 @@ const storeOf = (yieldsToCancel: string): string =>
     yieldsToCancel,
   });
 
-/** The function of migration 4 must have the same effect, so a change of that effect needs a new function. */
+/** The function `saga_instance_store` must have the same effect, so a change of that effect needs a new function. */
 export const STORE: string = storeOf("u.status = 'completed'");
 
 /** Like {@link STORE}, for rows that all yield to a cancellation. */
