@@ -563,19 +563,19 @@ it.each(PAIRS_OF_SERVERS)(
 
 it.each(PAIRS_OF_SERVERS)('only --repair writes a table that has rows, from $from to $to', async (member) => {
   const ends = await endsOf(member);
-  for (const table of ['empty', 'used']) await create(ends, table, 'v int');
-  await ends.source.sql('insert into empty values (1, 1, 1); insert into used values (1, 1, 1), (2, 1, 1)');
+  for (const table of ['fresh', 'used']) await create(ends, table, 'v int');
+  await ends.source.sql('insert into fresh values (1, 1, 1); insert into used values (1, 1, 1), (2, 1, 1)');
   await ends.copy.sql('insert into used values (1, 1, 7), (2, 1, 1), (3, 1, 1)');
   const rowsOf = (table: string) => textsOf(ends.copy, table, { v: 'int' });
-  const refused = await command(ends, '--tables', 'empty,used');
+  const refused = await command(ends, '--tables', 'fresh,used');
   expect(refused.code).toBe(1);
   expect(refused.errors.at(-1)).toMatch(
-    /TARGET_NOT_EMPTY.* write 1 and delete 1 rows of used; fill empty.*--repair/,
+    /TARGET_NOT_EMPTY.* write 1 and delete 1 rows of used; fill fresh.*--repair/,
   );
-  expect([await rowsOf('empty'), await rowsOf('used')]).toEqual([[], [['7'], ['1'], ['1']]]);
+  expect([await rowsOf('fresh'), await rowsOf('used')]).toEqual([[], [['7'], ['1'], ['1']]]);
 
   expect((await command(ends, '--tables', 'used', '--repair')).code).toBe(0);
   // A table that is equal already needs no flag.
-  expect((await command(ends, '--tables', 'empty,used')).code).toBe(0);
-  expect([await rowsOf('empty'), await rowsOf('used')]).toEqual([[['1']], [['1'], ['1']]]);
+  expect((await command(ends, '--tables', 'fresh,used')).code).toBe(0);
+  expect([await rowsOf('fresh'), await rowsOf('used')]).toEqual([[['1']], [['1'], ['1']]]);
 });
