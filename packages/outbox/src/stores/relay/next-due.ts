@@ -13,8 +13,9 @@ export async function nextDueMs(
   if (topics?.length === 0) return Infinity;
   const isPostgres = db.dialect === 'postgres';
   const msOf = (time: string): string => (isPostgres ? `date_part('epoch', ${time}) * 1000` : time);
+  // Without `is true`, PostgreSQL 19 makes a join of this, and reads all rows instead of the first one of an index.
   const isOurs = (table: string): string =>
-    `${table}.topic not in (select topic from outbox_paused_topic)` +
+    `(${table}.topic not in (select topic from outbox_paused_topic)) ${isPostgres ? 'is true' : ''}` +
     (topics === null ? '' : ` and ${table}.topic in (${topics.map(() => '?').join(', ')})`);
   const sameKey = ['partition', 'topic', 'key']
     .map((name) => (isPostgres ? name : `\`${name}\``))
