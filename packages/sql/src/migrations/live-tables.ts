@@ -94,10 +94,13 @@ export async function runOnLiveTables(
         urgent: true,
       });
     };
-    const building = build().catch(() => undefined);
+    const building = build().catch((error: unknown) => error);
     // A statement without values ends the snapshot of the one before, for which the build would wait. It also keeps `tx` alive.
     do await tx.query('select 1');
     while (!(await settleWithin(runtime, PING_MS, building)));
+    // The role's `statement_timeout` has ended it. `tx` has no such limit, but would block writers for even longer than that.
+    const failure = await building;
+    if (sqlStateOf(failure) === '57014') throw failure;
   }
   for (const statement of statements) {
     const index = built.get(statement);

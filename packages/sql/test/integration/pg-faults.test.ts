@@ -190,6 +190,25 @@ test('a migration of the toolkit lets writers pass a dump, and builds a large in
   expect(await indexes()).toEqual([{ indexname: 'wide_n' }]);
 });
 
+test('a large index that exceeds statement_timeout is refused, and never built while writers wait', async () => {
+  const statements = [
+    `create table long as select generate_series(1, 300000) as n;
+     create function slow(n int) returns int immutable language plpgsql
+       as 'begin if n = 1 then perform pg_sleep(2); end if; return n; end'`,
+    'create index long_n on long (slow(n))',
+  ];
+  const migrations = statements.map((postgres, at) => ({ id: at + 1, name: 'step', sql: { postgres } }));
+  const set = { name: 'quorate_long', migrations };
+  await migrate(db, { ...set, migrations: migrations.slice(0, 1) });
+  await expect(migrate(pgDatabase(open({ statement_timeout: 1_000 })), set)).rejects.toMatchObject({
+    code: 'MIGRATION_INTERRUPTED',
+    message: expect.stringContaining('a role that has no time limit'),
+  });
+  expect(await migrate(db, set)).toEqual({ applied: [2] });
+  const { rows } = await db.query(`select indexname from pg_indexes where tablename = 'long'`);
+  expect(rows).toEqual([{ indexname: 'long_n' }]);
+});
+
 test.each(['pg', 'postgres'])(
   'behind PgBouncer, a statement of %s that is given up frees its rows',
   async (driver) => {
