@@ -50,7 +50,7 @@ export function inShortAttempts<T>(
   }).catch((cause: unknown) => {
     // 57014 and 70100: the server ended the statement.
     if (!['57014', '70100'].includes(sqlStateOf(cause) ?? '')) throw cause;
-    const advice = 'run `quorate migrate` with a role that has no time limit for statements';
+    const advice = 'run `quorate migrate` as the owner of the tables, with no time limit for statements';
     throw new SqlError(
       'MIGRATION_INTERRUPTED',
       `migrating ${name} failed: ${describeError(cause)}; ${advice}`,
@@ -64,7 +64,10 @@ const CREATE_INDEX = /^(?:\s*--.*\n)*\s*create index (\w+) on (("\w+"\.)?\w+)([\
 const LARGE_BYTES = 8 * 2 ** 20;
 const PING_MS = 2_000;
 const IS_LARGE = `select 1 as yes where pg_relation_size(to_regclass($1)) > ${String(LARGE_BYTES)}`;
-const IS_VALID = 'select 1 as yes from pg_index where indexrelid = to_regclass($1) and indisvalid';
+/** Not `to_regclass` of the index, whose cache can miss what another session has created during the transaction. */
+const HAS_INDEX = `select 1 as yes from pg_index join pg_class on pg_class.oid = indexrelid
+  where indrelid = to_regclass($1) and relname = $2::text::name`;
+const IS_VALID = `${HAS_INDEX} and indisvalid`;
 
 /**
  * Runs a migration of PostgreSQL in `tx`, which holds the lock on migrations. Indexes on large tables are first built
@@ -77,16 +80,16 @@ export async function runOnLiveTables(
   { id, statements }: PreparedMigration,
   { runtime, signal }: Pick<Call, 'runtime' | 'signal'>,
 ): Promise<void> {
-  const holds = async (text: string, name: string): Promise<boolean> =>
-    (await tx.query(text, [name])).rows.length > 0;
-  const built = new Map<string, { readonly draft: string; readonly name: string }>();
+  const holds = async (text: string, ...names: string[]): Promise<boolean> =>
+    (await tx.query(text, names)).rows.length > 0;
+  const built = new Map<string, Readonly<Record<'table' | 'bare' | 'draft' | 'name', string>>>();
   for (const statement of statements) {
     const [, name, table = '', schema = '', rest = ''] = CREATE_INDEX.exec(statement) ?? [];
     if (name === undefined || !(await holds(IS_LARGE, table))) continue;
     const bare = `${name}_draft_${String(Math.abs(id))}`;
     const draft = `${schema}${bare}`;
-    built.set(statement, { draft, name });
-    if (await holds(IS_VALID, draft)) continue;
+    built.set(statement, { table, bare, draft, name });
+    if (await holds(IS_VALID, table, bare)) continue;
     const build = async (): Promise<void> => {
       await db.query(`drop index concurrently if exists ${draft}`, undefined, { signal, urgent: true });
       await db.query(`create index concurrently ${bare} on ${table}${rest}`, undefined, {
@@ -94,17 +97,20 @@ export async function runOnLiveTables(
         urgent: true,
       });
     };
-    const building = build().catch((error: unknown) => error);
+    const building = build();
+    const ended = Promise.allSettled([building]);
     // A statement without values ends the snapshot of the one before, for which the build would wait. It also keeps `tx` alive.
     do await tx.query('select 1');
-    while (!(await settleWithin(runtime, PING_MS, building)));
-    // The role's `statement_timeout` has ended it. `tx` has no such limit, but would block writers for even longer than that.
-    const failure = await building;
-    if (sqlStateOf(failure) === '57014') throw failure;
+    while (!(await settleWithin(runtime, PING_MS, ended)));
+    await building.catch(async (error: unknown) => {
+      // A build that was cut short, as by a time limit of the role or the client, is not left to `tx`, which would block writers.
+      const hasTimedOut = sqlStateOf(error) === '57014' || isLockTimeout(error);
+      if (hasTimedOut || (await holds(HAS_INDEX, table, bare))) throw error;
+    });
   }
   for (const statement of statements) {
     const index = built.get(statement);
-    if (index !== undefined && (await holds(IS_VALID, index.draft))) {
+    if (index !== undefined && (await holds(IS_VALID, index.table, index.bare))) {
       await tx.query(`alter index ${index.draft} rename to ${index.name}`);
       continue;
     }

@@ -190,23 +190,61 @@ test('a migration of the toolkit lets writers pass a dump, and builds a large in
   expect(await indexes()).toEqual([{ indexname: 'wide_n' }]);
 });
 
-test('a large index that exceeds statement_timeout is refused, and never built while writers wait', async () => {
+/** Makes a large table, and returns migrations whose next one takes two seconds to index it. */
+async function slowIndexOn(table: string) {
   const statements = [
-    `create table long as select generate_series(1, 300000) as n;
-     create function slow(n int) returns int immutable language plpgsql
+    `create table ${table} as select generate_series(1, 300000) as n;
+     create function ${table}_slow(n int) returns int immutable language plpgsql
        as 'begin if n = 1 then perform pg_sleep(2); end if; return n; end'`,
-    'create index long_n on long (slow(n))',
+    `create index ${table}_n on ${table} (${table}_slow(n))`,
   ];
   const migrations = statements.map((postgres, at) => ({ id: at + 1, name: 'step', sql: { postgres } }));
-  const set = { name: 'quorate_long', migrations };
+  const set = { name: `quorate_${table}`, migrations };
   await migrate(db, { ...set, migrations: migrations.slice(0, 1) });
+  return set;
+}
+
+async function indexesOf(table: string): Promise<unknown[]> {
+  const { rows } = await db.query('select indexname from pg_indexes where tablename = $1', [table]);
+  return rows.map(({ indexname }) => indexname);
+}
+
+test('a large index that exceeds statement_timeout is refused, and never built while writers wait', async () => {
+  const set = await slowIndexOn('long');
   await expect(migrate(pgDatabase(open({ statement_timeout: 1_000 })), set)).rejects.toMatchObject({
     code: 'MIGRATION_INTERRUPTED',
-    message: expect.stringContaining('a role that has no time limit'),
+    message: expect.stringContaining('the owner of the tables, with no time limit'),
   });
   expect(await migrate(db, set)).toEqual({ applied: [2] });
-  const { rows } = await db.query(`select indexname from pg_indexes where tablename = 'long'`);
-  expect(rows).toEqual([{ indexname: 'long_n' }]);
+  expect(await indexesOf('long')).toEqual(['long_n']);
+});
+
+test.each([
+  { end: 'lock_timeout', table: 'impatient', options: { lock_timeout: 200 } },
+  { end: 'a lost connection', table: 'severed', options: {} },
+])('a large index is not built while writers wait after $end ends its concurrent build', async (row) => {
+  const { table, options } = row;
+  const set = await slowIndexOn(table);
+  // A concurrent build waits for this snapshot, and a blocking one does not.
+  const report = await open().connect();
+  await report.query('begin isolation level repeatable read; select 1');
+  const failures: unknown[] = [];
+  const onError = (error: unknown): void => void failures.push(error);
+  const first = migrate(pgDatabase(open(options)), { ...set, onError }).catch(onError);
+  const sever = `select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'virtualxid'
+    and query like 'create index concurrently severed%'`;
+  await expect
+    .poll(async () => {
+      await db.query(sever);
+      return failures.length > 0 || (await indexesOf(table)).includes(`${table}_n`);
+    })
+    .toBe(true);
+  const meanwhile = await indexesOf(table);
+  report.release(true);
+  await first;
+  expect(meanwhile).not.toContain(`${table}_n`);
+  expect(await migrate(db, set)).toEqual({ applied: table === 'severed' ? [2] : [] });
+  expect(await indexesOf(table)).toEqual([`${table}_n`]);
 });
 
 test.each(['pg', 'postgres'])(
