@@ -63,16 +63,18 @@ const CREATE_INDEX = /^(?:\s*--.*\n)*\s*create index (\w+) on (("\w+"\.)?\w+)([\
 /** Smaller tables are indexed within a fraction of a second. */
 const LARGE_BYTES = 8 * 2 ** 20;
 const PING_MS = 2_000;
+const CONNECT_MS = 10_000;
 const IS_LARGE = `select 1 as yes where pg_relation_size(to_regclass($1)) > ${String(LARGE_BYTES)}`;
 /** Not `to_regclass` of the index, whose cache can miss what another session has created during the transaction. */
-const HAS_INDEX = `select 1 as yes from pg_index join pg_class on pg_class.oid = indexrelid
-  where indrelid = to_regclass($1) and relname = $2::text::name`;
-const IS_VALID = `${HAS_INDEX} and indisvalid`;
+const IS_VALID = `select 1 as yes from pg_index join pg_class on pg_class.oid = indexrelid
+  where indrelid = to_regclass($1) and relname = $2::text::name and indisvalid`;
+/** The index needs an earlier statement (22, 42, 54), its table is partitioned (0A), or the client has begun a transaction (25001). */
+const IMPOSSIBLE = /^(?:22|42|54|0A|25001)/;
 
 /**
  * Runs a migration of PostgreSQL in `tx`, which holds the lock on migrations. Indexes on large tables are first built
  * concurrently under another name, over a second connection, and `tx` only renames them. So the migration still takes effect
- * as a whole. An index that cannot be built that way, such as one on a new column, is built by `tx`.
+ * as a whole. An index that cannot be built that way, such as one on a new column or without a second connection, is built by `tx`.
  */
 export async function runOnLiveTables(
   db: SqlDatabase<Dialect>,
@@ -91,6 +93,7 @@ export async function runOnLiveTables(
     built.set(statement, { table, bare, draft, name });
     if (await holds(IS_VALID, table, bare)) continue;
     const build = async (): Promise<void> => {
+      if (!(await hasSecondConnection(db, signal))) return;
       await db.query(`drop index concurrently if exists ${draft}`, undefined, { signal, urgent: true });
       await db.query(`create index concurrently ${bare} on ${table}${rest}`, undefined, {
         signal,
@@ -102,10 +105,9 @@ export async function runOnLiveTables(
     // A statement without values ends the snapshot of the one before, for which the build would wait. It also keeps `tx` alive.
     do await tx.query('select 1');
     while (!(await settleWithin(runtime, PING_MS, ended)));
-    await building.catch(async (error: unknown) => {
-      // A build that was cut short, as by a time limit of the role or the client, is not left to `tx`, which would block writers.
-      const hasTimedOut = sqlStateOf(error) === '57014' || isLockTimeout(error);
-      if (hasTimedOut || (await holds(HAS_INDEX, table, bare))) throw error;
+    await building.catch((error: unknown) => {
+      // A build that was only cut short, as by a time limit, is not left to `tx`, which would block writers.
+      if (!IMPOSSIBLE.test(sqlStateOf(error) ?? '')) throw error;
     });
   }
   for (const statement of statements) {
@@ -117,4 +119,12 @@ export async function runOnLiveTables(
     await tx.query(statement);
     if (index !== undefined) await tx.query(`drop index if exists ${index.draft}`);
   }
+}
+
+/** A single client has none, and a pool of one connection or a role with that limit makes us wait for ever. */
+function hasSecondConnection(db: SqlDatabase<Dialect>, signal: AbortSignal | undefined): Promise<boolean> {
+  return db.query('select 1', undefined, { signal, urgent: true, timeoutMs: CONNECT_MS }).then(
+    () => true,
+    () => false,
+  );
 }

@@ -6,7 +6,7 @@ import { postgresDatabase } from '@quorate/sql/postgres';
 import { freshDatabase, isolated } from '@quorate/testing';
 import pg from 'pg';
 import postgres from 'postgres';
-import { afterAll, beforeEach, expect, test } from 'vitest';
+import { afterAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 
 const database = await freshDatabase('postgres');
 const pools: pg.Pool[] = [];
@@ -245,6 +245,33 @@ test.each([
   expect(meanwhile).not.toContain(`${table}_n`);
   expect(await migrate(db, set)).toEqual({ applied: table === 'severed' ? [2] : [] });
   expect(await indexesOf(table)).toEqual([`${table}_n`]);
+});
+
+test('a large index is not built while writers wait after its build is ended behind a vacuum', async () => {
+  const set = await slowIndexOn('vacuumed');
+  const vacuum = await open().connect();
+  await vacuum.query('begin; lock table vacuumed in share update exclusive mode');
+  const migrated = migrate(db, { ...set, onError: () => undefined }).catch((error: unknown) => error);
+  const sever = `select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'relation'
+    and query like 'create index concurrently vacuumed%'`;
+  await expect.poll(async () => (await db.query(sever)).rows.length).toBe(1);
+  vacuum.release(true);
+  expect(await migrated).toMatchObject({ code: '57P01' });
+  expect(await indexesOf('vacuumed')).toEqual([]);
+});
+
+test.each(['pg', 'postgres'])('a single connection of %s finishes an interrupted index', async (driver) => {
+  const table = `single_${driver}`;
+  const set = await slowIndexOn(table);
+  await expect(migrate(pgDatabase(open({ statement_timeout: 1_000 })), set)).rejects.toThrow();
+  expect(await indexesOf(table)).toEqual([`${table}_n_draft_2`]);
+  const [client, sql] = [new pg.Client(database.url), postgres(database.url, { max: 1 })];
+  onTestFinished(() => Promise.all([client.end(), sql.end({ timeout: 0 })]).then(() => undefined));
+  await client.connect();
+  const single = driver === 'pg' ? pgDatabase(client) : postgresDatabase(sql);
+  expect(await migrate(single, set)).toEqual({ applied: [2] });
+  expect(await indexesOf(table)).toEqual([`${table}_n`]);
+  expect((await single.query('select 1 as n')).rows).toEqual([{ n: 1 }]);
 });
 
 test.each(['pg', 'postgres'])(
