@@ -56,7 +56,9 @@ interface Answer {
 
 interface Consumer extends EventEmitter {
   readonly assignments: readonly { topic: string; partitions: number[] }[] | null;
-  consume(options: object): Promise<Stream>;
+  readonly closed: boolean;
+  memberId: string | null;
+  consume(options: object, done: Done<Stream>): void;
   fetch: (options: object, done: (error: { response?: Answer } | null, answer: unknown) => void) => void;
   commit(options: object): Promise<void>;
   listOffsets(options: object): Promise<Map<string, bigint[]>>;
@@ -315,6 +317,10 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
       follow();
       if (isIncremental) forget((name) => held.has(name));
     });
+  consumer.on('consumer:heartbeat:end', () => {
+    // In the new protocol, a closed client without an id tries to join until its stack overflows.
+    if (consumer.closed) consumer.memberId ??= '';
+  });
   // The client goes on at its old offsets in a topic that was made again, and in the classic protocol never takes up an added partition.
   let layout: string | undefined;
   const checkLayout = async (): Promise<void> => {
@@ -332,18 +338,27 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
       const found = await consumer.listCommittedOffsets({ topics: asked });
       return partitions.map((one) => ({ ...one, offset: found.get(one.topic)?.[one.partition] ?? -1n }));
     },
-    async join() {
-      stream = await consumer.consume({
-        topics,
-        mode: 'committed',
-        fallbackMode: 'earliest',
-        autocommit: false,
-      });
-      receiveAll(stream).catch(end);
-      // The next check makes up for a failure.
-      checkLayout().catch(() => undefined);
-    },
+    join: () =>
+      new Promise((resolve, reject) => {
+        const options = { topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false };
+        // A promise would hand the stream over too late: that of a closed client fails in the next tick.
+        consumer.consume(options, (error, opened) => {
+          if (opened === undefined) {
+            reject(error ?? new Error('the client has opened no stream'));
+            return;
+          }
+          stream = opened;
+          receiveAll(opened).catch(end);
+          // The next check makes up for a failure.
+          checkLayout().catch(() => undefined);
+          resolve();
+        });
+      }),
     commit: (offsets) => consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) }),
-    leave: () => consumer.close(true),
+    leave() {
+      // After the end of its session the client leaves the stream open, whose next fetch would end the process.
+      stream?.destroy();
+      return consumer.close(true);
+    },
   };
 }

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
+import { promisify } from 'node:util';
 import { eachFrame } from '../integration/kafka-proxy.js';
 
 const HOST = '127.0.0.1';
@@ -39,5 +40,6 @@ export async function kafkaFront(url: string, change?: (request: Buffer) => void
     cut();
     return Promise.resolve();
   };
-  return { url: `${HOST}:${port}`, cut, close };
+  const countClients = promisify(server.getConnections.bind(server));
+  return { url: `${HOST}:${port}`, cut, close, countClients };
 }
