@@ -4,12 +4,19 @@
  * A statement that waits for a table's lock, as behind a dump, makes every later writer wait too. So it waits briefly, and is
  * tried again. A large index is built before the migration's statements run, without blocking writers.
  */
-import { describeError, type ErrorReporter, retry, type Runtime } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import {
+  deadline,
+  describeError,
+  errorCode,
+  type ErrorReporter,
+  retry,
+  type Runtime,
+} from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '../contract.js';
 import { isLockTimeout, sqlStateOf } from '../core/classify.js';
 import type { PreparedMigration } from '../core/migrations.js';
 import { SqlError } from '../errors.js';
+import type { Watch } from './migration-watch.js';
 
 /** One call of `migrate`. */
 interface Call {
@@ -31,26 +38,30 @@ export const MYSQL_LIMITS = {
   restore: 'set session lock_wait_timeout = @quorate_lock_wait_timeout',
 };
 
-/** Repeats `attempt` for as long as it gets no lock. Writers catch up during the pauses. */
+const isFinal = (error: unknown): boolean => errorCode(error) === 'MIGRATION_INTERRUPTED';
+
+/** Repeats `attempt` while it gets no lock. Writers catch up during the pauses. */
 export function inShortAttempts<T>(
   { name, runtime, signal, report }: Call,
   attempt: () => Promise<T>,
+  attempts = Infinity,
 ): Promise<T> {
   return retry(runtime, attempt, {
-    attempts: Infinity,
+    attempts,
     minMs: 1_000,
     maxMs: 5_000,
     jitter: 'none',
     signal,
-    retryable: isLockTimeout,
+    retryable: (error) => isLockTimeout(error) && !isFinal(error),
     onRetry(error, count) {
       if (count === 1)
         report(error, `migrating ${name} waits for a long transaction, such as a dump, to end`);
     },
   }).catch((cause: unknown) => {
-    // 57014 and 70100: the server ended the statement.
-    if (!['57014', '70100'].includes(sqlStateOf(cause) ?? '')) throw cause;
-    const advice = 'run `quorate migrate` as the owner of the tables, with no time limit for statements';
+    // The server has ended the statement, or the last attempt's wait for a lock.
+    if (isFinal(cause) || !['57014', '70100', '55P03'].includes(sqlStateOf(cause) ?? '')) throw cause;
+    const advice =
+      'run `quorate migrate` as the owner of the tables, with no time limit for statements and locks';
     throw new SqlError(
       'MIGRATION_INTERRUPTED',
       `migrating ${name} failed: ${describeError(cause)}; ${advice}`,
@@ -62,7 +73,8 @@ export function inShortAttempts<T>(
 const CREATE_INDEX = /^(?:\s*--.*\n)*\s*create index (\w+) on (("\w+"\.)?\w+)([\s(][^]*)$/;
 /** Smaller tables are indexed within a fraction of a second. */
 const LARGE_BYTES = 8 * 2 ** 20;
-const PING_MS = 2_000;
+/** A concurrent build waits for all older snapshots, so under a role's `lock_timeout` it may never succeed. */
+const BUILD_ATTEMPTS = 5;
 const CONNECT_MS = 10_000;
 const IS_LARGE = `select 1 as yes where pg_relation_size(to_regclass($1)) > ${String(LARGE_BYTES)}`;
 /** Not `to_regclass` of the index, whose cache can miss what another session has created during the transaction. */
@@ -80,8 +92,9 @@ export async function runOnLiveTables(
   db: SqlDatabase<Dialect>,
   tx: SqlConnection<Dialect>,
   { id, statements }: PreparedMigration,
-  { runtime, signal }: Pick<Call, 'runtime' | 'signal'>,
+  call: Call & Pick<Watch, 'aside'>,
 ): Promise<void> {
+  const { signal } = call;
   const holds = async (text: string, ...names: string[]): Promise<boolean> =>
     (await tx.query(text, names)).rows.length > 0;
   const built = new Map<string, Readonly<Record<'table' | 'bare' | 'draft' | 'name', string>>>();
@@ -93,22 +106,19 @@ export async function runOnLiveTables(
     built.set(statement, { table, bare, draft, name });
     if (await holds(IS_VALID, table, bare)) continue;
     const build = async (): Promise<void> => {
-      if (!(await hasSecondConnection(db, signal))) return;
+      if (!(await hasSecondConnection(db, call))) return;
       await db.query(`drop index concurrently if exists ${draft}`, undefined, { signal, urgent: true });
       await db.query(`create index concurrently ${bare} on ${table}${rest}`, undefined, {
         signal,
         urgent: true,
       });
     };
-    const building = build();
-    const ended = Promise.allSettled([building]);
-    // A statement without values ends the snapshot of the one before, for which the build would wait. It also keeps `tx` alive.
-    do await tx.query('select 1');
-    while (!(await settleWithin(runtime, PING_MS, ended)));
-    await building.catch((error: unknown) => {
-      // A build that was only cut short, as by a time limit, is not left to `tx`, which would block writers.
-      if (!IMPOSSIBLE.test(sqlStateOf(error) ?? '')) throw error;
-    });
+    await call
+      .aside(tx, () => inShortAttempts(call, build, BUILD_ATTEMPTS))
+      .catch((error: unknown) => {
+        // A build that was only cut short, as by a time limit, is not left to `tx`, which would block writers.
+        if (!IMPOSSIBLE.test(sqlStateOf(error) ?? '')) throw error;
+      });
   }
   for (const statement of statements) {
     const index = built.get(statement);
@@ -122,8 +132,15 @@ export async function runOnLiveTables(
 }
 
 /** A single client has none, and a pool of one connection or a role with that limit makes us wait for ever. */
-function hasSecondConnection(db: SqlDatabase<Dialect>, signal: AbortSignal | undefined): Promise<boolean> {
-  return db.query('select 1', undefined, { signal, urgent: true, timeoutMs: CONNECT_MS }).then(
+async function hasSecondConnection(db: SqlDatabase<Dialect>, { runtime, signal }: Call): Promise<boolean> {
+  using limit = deadline(runtime, CONNECT_MS, { signal });
+  return await retry(runtime, () => db.query('select 1', undefined, { signal: limit.signal, urgent: true }), {
+    attempts: Infinity,
+    maxMs: 1_000,
+    signal: limit.signal,
+    // Too many connections.
+    retryable: (error) => sqlStateOf(error) === '53300',
+  }).then(
     () => true,
     () => false,
   );

@@ -26,7 +26,7 @@ import { keptRights } from './kept-rights.js';
 import { inShortAttempts, MYSQL_LIMITS, POSTGRES_LIMITS, runOnLiveTables } from './live-tables.js';
 import { checkSameWay, checkSearchPath } from './migration-place.js';
 import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
-import { type MigrationLimits, watched } from './migration-watch.js';
+import { type MigrationLimits, type Watch, watched } from './migration-watch.js';
 import { runSteps } from './steps.js';
 import { checkOwnSession } from '../pool/own-session.js';
 import { keptForGood } from '../pool/pool-share.js';
@@ -210,11 +210,11 @@ const MIN_IDLE_MS = 10_000;
 async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run, ran: number[]): Promise<void> {
   const pauses = backoff(set.runtime, BUSY);
   for (;;) {
-    const next = await watched(db, set, ({ signal, follow }) =>
+    const next = await watched(db, set, ({ signal, follow, aside }) =>
       db.transaction(
         async (tx) => {
           await follow(tx);
-          return migrateNext(db, tx, { ...set, signal });
+          return migrateNext(db, tx, { ...set, signal, aside });
         },
         // Commits of another process that happened during the wait for the lock must be visible.
         keptForGood({
@@ -241,7 +241,7 @@ const POSTGRES_LOCK = `hashtextextended('quorate_migration', 0)`;
 async function migrateNext(
   db: SqlDatabase<Dialect>,
   tx: SqlTransaction<Dialect>,
-  set: Run,
+  set: Run & Pick<Watch, 'aside'>,
 ): Promise<PreparedMigration | 'busy' | undefined> {
   // A transaction of SQLite that writes is alone from its beginning.
   if (tx.dialect === 'sqlite') await tx.query(set.createTable);

@@ -6,8 +6,8 @@
  * statement. On a cluster of primaries, it notices only a server that is silent as a whole.
  */
 import { DeadlineError, linkSignals, type Runtime, sleep } from '@quorate/runtime';
-import { type Loop, startLoop, type Turn, withDeadline } from '@quorate/runtime/internal';
-import type { Dialect, SqlConnection, SqlDatabase } from '../contract.js';
+import { type Loop, settleWithin, startLoop, type Turn, withDeadline } from '@quorate/runtime/internal';
+import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '../contract.js';
 import { toSafeInteger } from '../core/integer.js';
 import { keptForGood } from '../pool/pool-share.js';
 
@@ -24,10 +24,13 @@ export interface Watch {
   readonly signal: AbortSignal;
   /** Names the session. Until then, `timeoutMs` is a plain deadline. */
   readonly follow: (connection: SqlConnection<Dialect>) => Promise<void>;
+  /** Leaves the second connection to `work`. Meanwhile the followed session is idle, so it is asked itself. */
+  readonly aside: (followed: SqlConnection<Dialect>, work: () => Promise<void>) => Promise<void>;
 }
 
 /** Most migrations end before this, and need no second connection. */
 const FIRST_LOOK_MS = 1_000;
+const PING_MS = 2_000;
 
 /** Has a row unless the session is gone or idle. A replica or another node of a cluster cannot know. */
 const AT_WORK = {
@@ -45,50 +48,65 @@ export async function watched<T>(
 ): Promise<T> {
   using link = linkSignals(signal);
   const { dialect } = db;
-  if (dialect === 'sqlite') return await work({ signal: link.signal, follow: () => Promise.resolve() });
+  if (dialect === 'sqlite')
+    return await work({ signal: link.signal, follow: () => Promise.resolve(), aside: (_, run) => run() });
   const giveUp = (): void => {
     link.abort(new DeadlineError(timeoutMs, 'waiting for the server during a migration'));
   };
   const untilFollowed = runtime.setTimer(timeoutMs, giveUp);
   let loop: Loop | undefined;
+  let atWork = '';
+
+  const ask = (connection: SqlConnection<Dialect>, question: string): Promise<SqlResult<unknown>> =>
+    withDeadline(runtime, { timeoutMs, what: 'asking about a migration' }, () =>
+      connection.query(question),
+    ).catch((error: unknown) => {
+      if (error instanceof DeadlineError) giveUp();
+      throw error;
+    });
 
   // The connection is kept, so that a busy pool is not taken for silence.
-  const look = (question: string, turn: Turn): Promise<number> =>
+  const look = (turn: Turn): Promise<number> =>
     db.session(
       async (connection) => {
-        const limit = { timeoutMs, what: 'asking about a migration' };
         for (;;) {
           turn.progress();
-          const answer = await withDeadline(runtime, limit, () => connection.query(question)).catch(
-            (error: unknown) => {
-              if (error instanceof DeadlineError) giveUp();
-              throw error;
-            },
-          );
-          if (answer.rows.length === 0) giveUp();
+          if ((await ask(connection, atWork)).rows.length === 0) giveUp();
           await sleep(runtime, timeoutMs / 3, { signal: turn.signal });
         }
       },
       keptForGood({ signal: turn.signal }),
     );
 
-  const follow = async (connection: SqlConnection<Dialect>): Promise<void> => {
-    const question = await questionAbout(dialect, connection, timeoutMs);
-    untilFollowed.cancel();
-    // A transaction that is run again has another session.
-    await loop?.stop(0);
-    loop = startLoop({
+  const startLooking = (): Loop =>
+    startLoop({
       runtime,
       what: 'watching a migration',
       firstDelayMs: Math.min(FIRST_LOOK_MS, timeoutMs / 3),
       turnTimeoutMs: 2 * timeoutMs,
       // Without a second connection nothing is known, and the migration goes on.
       report: () => undefined,
-      turn: (turn) => look(question, turn),
+      turn: look,
     });
+  const follow = async (connection: SqlConnection<Dialect>): Promise<void> => {
+    atWork = await questionAbout(dialect, connection, timeoutMs);
+    untilFollowed.cancel();
+    // A transaction that is run again has another session.
+    await loop?.stop(0);
+    loop = startLooking();
+  };
+  const aside: Watch['aside'] = async (followed, run) => {
+    await loop?.stop(0);
+    const running = run();
+    const ended = Promise.allSettled([running]);
+    // A statement without values also ends the snapshot of the one before, for which a concurrent build would wait.
+    do await ask(followed, 'select 1');
+    while (!(await settleWithin(runtime, PING_MS, ended)));
+    loop = startLooking();
+    await running;
   };
   try {
-    return await work({ signal: link.signal, follow });
+    return await work({ signal: link.signal, follow, aside });
   } finally {
     untilFollowed.cancel();
     await loop?.stop(0);

@@ -260,6 +260,51 @@ test('a large index is not built while writers wait after its build is ended beh
   expect(await indexesOf('vacuumed')).toEqual([]);
 });
 
+test('a large index whose builds all end in lock_timeout is refused', async () => {
+  const set = await slowIndexOn('hurried');
+  const report = await open().connect();
+  onTestFinished(() => report.release(true));
+  await report.query('begin; lock table hurried in share update exclusive mode');
+  const hurried = pgDatabase(open({ lock_timeout: 200 }));
+  await expect(migrate(hurried, { ...set, onError: () => undefined })).rejects.toMatchObject({
+    code: 'MIGRATION_INTERRUPTED',
+    message: expect.stringMatching(/lock timeout[^;]*; run [^;]*locks$/),
+  });
+});
+
+/** Only a concurrent build is visible while it runs. */
+async function expectConcurrentBuild(table: string, migrated: Promise<unknown>): Promise<void> {
+  await expect.poll(() => indexesOf(table)).not.toEqual([]);
+  expect(await indexesOf(table)).toEqual([`${table}_n_draft_2`]);
+  expect(await migrated).toEqual({ applied: [2] });
+}
+
+test('a large index is built concurrently when the second of two connections is busy at first', async () => {
+  const set = await slowIndexOn('shared');
+  const sql = postgres(database.url, { max: 2 });
+  onTestFinished(() => sql.end({ timeout: 0 }));
+  const busy = sql`select pg_sleep(2)`.execute();
+  await expectConcurrentBuild('shared', migrate(postgresDatabase(sql), set));
+  await busy;
+});
+
+test("a large index is built concurrently when the role's second connection is refused at first", async () => {
+  const set = await slowIndexOn('limited');
+  const url = new URL(database.url);
+  const role = (url.username = url.password = `${url.pathname.slice(1)}_limited`);
+  await db.query(`create role ${role} login password '${role}' connection limit 2;
+    alter table limited owner to ${role}; grant all on quorate_migration to ${role}; grant create on schema public to ${role}`);
+  const [other, sql] = [new pg.Client(url.href), postgres(url.href, { onnotice: () => undefined })];
+  onTestFinished(async () => {
+    await sql.end({ timeout: 0 });
+    await db.query(`drop owned by ${role}; drop role ${role}`);
+  });
+  await other.connect();
+  const busy = other.query('select pg_sleep(2)').then(() => other.end());
+  await expectConcurrentBuild('limited', migrate(postgresDatabase(sql), set));
+  await busy;
+});
+
 test.each(['pg', 'postgres'])('a single connection of %s finishes an interrupted index', async (driver) => {
   const table = `single_${driver}`;
   const set = await slowIndexOn(table);
