@@ -29,3 +29,11 @@ it('a handler can publish while its broker closes, but nobody can subscribe', as
   expect(lag).toBe(1);
   await expect(publish('paid')).rejects.toMatchObject({ code: 'BROKER_CLOSED' });
 });
+
+it('a subscription that its broker closes before it has begun is refused', async () => {
+  const broker = memoryBroker();
+  const subscribed = broker.subscribe(['placed'], 'billing', () => undefined);
+  const closed = broker.close();
+  await expect(subscribed).rejects.toMatchObject({ code: 'BROKER_CLOSED' });
+  await closed;
+});

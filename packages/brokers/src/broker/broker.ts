@@ -103,7 +103,7 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
    *
    * A handler that throws is called again after a delay, while other keys go on; after `retry.attempts` the message is
    * published to the topic `deadLetter`, with the reason in its headers. Resolves once the group receives; after that the
-   * subscription outlives lost connections and restarts of the broker.
+   * subscription outlives lost connections and restarts of the broker. It rejects if the broker is closed before that.
    */
   readonly subscribe: <K extends keyof T & string>(
     topics: readonly K[],
@@ -232,12 +232,17 @@ export function createBroker<T extends object = Topics>(
     members.add(member);
     try {
       await safety?.run();
+      // After a close, each further step could open a connection again.
+      checkOpen();
       const database = storing?.databaseName;
       if (database !== undefined) leave = await driver.attend?.(names, settings.group, database);
+      checkOpen();
       await driver.declare(names, settings.group, settings.ordered);
       known.add(group, names);
+      checkOpen();
       // The group of this name keeps them until somebody subscribes as it.
       await driver.declare([settings.deadLetter], settings.deadLetter, true);
+      checkOpen();
       subscriptions.add(subscription);
       await subscription.start();
     } catch (error) {

@@ -1,8 +1,10 @@
 // @tier night
 // A member may have to leave at any moment. It must then close its connections, and raise no uncaught error.
+import { kafkaBroker } from '@quorate/brokers/kafka';
 import { deferred } from '@quorate/runtime';
 import { afterAll, describe, it, type TestContext, vi } from 'vitest';
 import { newName } from '../integration/broker-messages.js';
+import { closeWhileSubscribing } from '../integration/early-close.js';
 import { operatorOf, variantOf, VARIANTS } from '../integration/kafka-variants.js';
 import { kafkaFront } from './kafka-front.js';
 import { realKafka } from './real-kafka.js';
@@ -62,6 +64,17 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
   for (const name of ['FindCoordinator', ...joining, 'OffsetFetch', 'ListOffsets', 'Fetch'])
     it(`leaves during its first ${name}`, (context) =>
       leaveDuring(variant, context, (key) => key === KEYS[name]));
+
+  it.for([0, 5, 50])('leaves when its broker closes %i ms after subscribe', async (afterMs, context) => {
+    const topic = newName();
+    await operator.create(topic);
+    const front = await kafkaFront(cluster.brokers.join());
+    context.onTestFinished(front.close);
+    await using successor = kafkaBroker(variantOf(variant, cluster.brokers));
+    const first = kafkaBroker(variantOf(variant, [front.url]));
+    await closeWhileSubscribing(context, [first, successor], { topic, afterMs });
+    await context.expect.poll(() => front.countClients()).toBe(0);
+  });
 
   if (isClassic)
     it('leaves while it joins again after its session has ended', (context) => {
