@@ -24,7 +24,7 @@ export interface Watch {
   readonly signal: AbortSignal;
   /** Names the session. Until then, `timeoutMs` is a plain deadline. */
   readonly follow: (connection: SqlConnection<Dialect>) => Promise<void>;
-  /** Leaves the second connection to `work`. Meanwhile the followed session is idle, so it is asked itself. */
+  /** Leaves the second connection to `work`. Meanwhile the followed session is idle, so it is asked itself. Nothing watches the connection of `work`. */
   readonly aside: (followed: SqlConnection<Dialect>, work: () => Promise<void>) => Promise<void>;
 }
 
@@ -99,9 +99,15 @@ export async function watched<T>(
     await loop?.stop(0);
     const running = run();
     const ended = Promise.allSettled([running]);
-    // A statement without values also ends the snapshot of the one before, for which a concurrent build would wait.
-    do await ask(followed, 'select 1');
-    while (!(await settleWithin(runtime, PING_MS, ended)));
+    try {
+      // A statement without values also ends the snapshot of the one before, for which a concurrent build would wait.
+      do await ask(followed, 'select 1');
+      while (!(await settleWithin(runtime, PING_MS, ended)));
+    } catch (error) {
+      // The work must not outlive the session, which has the lock on migrations.
+      link.abort(error);
+      throw error;
+    }
     loop = startLooking();
     await running;
   };

@@ -260,6 +260,23 @@ test('a large index is not built while writers wait after its build is ended beh
   expect(await indexesOf('vacuumed')).toEqual([]);
 });
 
+test("a concurrent build ends when the migration's own connection is lost", async () => {
+  const set = await slowIndexOn('orphaned');
+  const vacuum = await open().connect();
+  onTestFinished(() => vacuum.release(true));
+  await vacuum.query('begin; lock table orphaned in share update exclusive mode');
+  const migrated = migrate(pgDatabase(open({ application_name: 'orphaned' })), set).catch(
+    (error: unknown) => error,
+  );
+  const sessions = `from pg_stat_activity where application_name = 'orphaned'`;
+  const builds = async () =>
+    (await db.query(`select 1 ${sessions} and query like 'create index%'`)).rows.length;
+  await expect.poll(builds).toBe(1);
+  await db.query(`select pg_terminate_backend(pid) ${sessions} and state = 'idle in transaction'`);
+  expect(await migrated).toMatchObject({ code: '57P01' });
+  await expect.poll(builds).toBe(0);
+});
+
 test('a large index whose builds all end in lock_timeout is refused', async () => {
   const set = await slowIndexOn('hurried');
   const report = await open().connect();
