@@ -245,8 +245,11 @@ export function createBroker<T extends object = Topics>(
       checkOpen();
       subscriptions.add(subscription);
       await subscription.start();
+      checkOpen();
     } catch (error) {
       forget();
+      // A step that the close has interrupted fails with an error of its own.
+      checkOpen();
       throw error;
     }
     return subscription;

@@ -14,8 +14,9 @@ export async function closeWhileSubscribing(
     first.subscribe([topic], topic, () => void handlers.push('closed')),
   ]);
   if (afterMs > 0) await sleep(systemRuntime, afterMs);
+  const isPending = (await Promise.race([subscribed, Promise.resolve()])) === undefined;
   await first.close();
-  await subscribed;
+  expect(await subscribed).toMatchObject([isPending ? { reason: { code: 'BROKER_CLOSED' } } : {}]);
   await successor.subscribe([topic], topic, () => void handlers.push('successor'));
   await successor.publish([message(topic, 'a', 1)], NEVER);
   await expect.poll(() => handlers).not.toEqual([]);
