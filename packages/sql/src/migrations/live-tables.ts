@@ -82,19 +82,21 @@ const IS_VALID = `select 1 as yes from pg_index join pg_class on pg_class.oid = 
   where indrelid = to_regclass($1) and relname = $2::text::name and indisvalid`;
 /** The index needs an earlier statement (22, 42, 54), its table is partitioned (0A), or the client has begun a transaction (25001). */
 const IMPOSSIBLE = /^(?:22|42|54|0A|25001)/;
+/** The error of a drop that meets the last moment of a killed process's build. It has no code of its own. */
+const BUILD_HAS_JUST_ENDED = 'tuple concurrently updated';
 
 /**
  * Runs a migration of PostgreSQL in `tx`, which holds the lock on migrations. Indexes on large tables are first built
  * concurrently under another name, over a second connection, and `tx` only renames them. So the migration still takes effect
  * as a whole. An index that cannot be built that way, such as one on a new column or without a second connection, is built by `tx`.
+ * Resolves with false if it has run no statement, and has to be called again in a new transaction.
  */
 export async function runOnLiveTables(
   db: SqlDatabase<Dialect>,
   tx: SqlConnection<Dialect>,
   { id, statements }: PreparedMigration,
   call: Call & Pick<Watch, 'aside'>,
-): Promise<void> {
-  const { signal } = call;
+): Promise<boolean> {
   const holds = async (text: string, ...names: string[]): Promise<boolean> =>
     (await tx.query(text, names)).rows.length > 0;
   const built = new Map<string, Readonly<Record<'table' | 'bare' | 'draft' | 'name', string>>>();
@@ -105,20 +107,23 @@ export async function runOnLiveTables(
     const draft = `${schema}${bare}`;
     built.set(statement, { table, bare, draft, name });
     if (await holds(IS_VALID, table, bare)) continue;
-    const build = async (): Promise<void> => {
-      if (!(await hasSecondConnection(db, call))) return;
+    const build = async (signal: AbortSignal): Promise<void> => {
+      if (!(await hasSecondConnection(db, { ...call, signal }))) return;
       await db.query(`drop index concurrently if exists ${draft}`, undefined, { signal, urgent: true });
       await db.query(`create index concurrently ${bare} on ${table}${rest}`, undefined, {
         signal,
         urgent: true,
       });
     };
-    await call
-      .aside(tx, () => inShortAttempts(call, build, BUILD_ATTEMPTS))
+    const mayGoOn = await call
+      .aside(tx, (signal) => inShortAttempts({ ...call, signal }, () => build(signal), BUILD_ATTEMPTS))
       .catch((error: unknown) => {
+        if (describeError(error).includes(BUILD_HAS_JUST_ENDED)) return false;
         // A build that was only cut short, as by a time limit, is not left to `tx`, which would block writers.
         if (!IMPOSSIBLE.test(sqlStateOf(error) ?? '')) throw error;
+        return true;
       });
+    if (!mayGoOn) return false;
   }
   for (const statement of statements) {
     const index = built.get(statement);
@@ -129,6 +134,7 @@ export async function runOnLiveTables(
     await tx.query(statement);
     if (index !== undefined) await tx.query(`drop index if exists ${index.draft}`);
   }
+  return true;
 }
 
 /** A single client has none, and a pool of one connection or a role with that limit makes us wait for ever. */

@@ -254,8 +254,8 @@ async function migrateNext(
   const own = set.isOurs ? next.statements.map(allowLostIndex) : next.statements;
   const statements = [...before, ...own, ...after];
   // A second connection would lack the search path.
-  if (isLive && set.searchPath === undefined) await runOnLiveTables(db, tx, { ...next, statements }, set);
-  else for (const statement of statements) await tx.query(statement);
+  if (!isLive || set.searchPath !== undefined) for (const statement of statements) await tx.query(statement);
+  else if (!(await runOnLiveTables(db, tx, { ...next, statements }, set))) return 'busy';
   await run(tx, `insert into ${set.table} (name, id, title, checksum, done) values (?, ?, ?, ?, ?)`, [
     set.name,
     next.id,

@@ -24,8 +24,14 @@ export interface Watch {
   readonly signal: AbortSignal;
   /** Names the session. Until then, `timeoutMs` is a plain deadline. */
   readonly follow: (connection: SqlConnection<Dialect>) => Promise<void>;
-  /** Leaves the second connection to `work`. Meanwhile the followed session is idle, so it is asked itself. Nothing watches the connection of `work`. */
-  readonly aside: (followed: SqlConnection<Dialect>, work: () => Promise<void>) => Promise<void>;
+  /**
+   * Leaves the second connection to `work`, which nothing watches. Meanwhile the followed session of PostgreSQL is idle, so it is
+   * asked itself. Gives `work` up and resolves with false if another session waits for the end of its transaction.
+   */
+  readonly aside: (
+    followed: SqlConnection<Dialect>,
+    work: (signal: AbortSignal) => Promise<void>,
+  ) => Promise<boolean>;
 }
 
 /** Most migrations end before this, and need no second connection. */
@@ -40,6 +46,13 @@ const AT_WORK = {
     or exists (select 1 from information_schema.processlist where id = {id} and (command <> 'Sleep' or time < {seconds}))`,
 };
 
+/**
+ * A concurrent build, also that of a killed process, waits for the end of each transaction that it has seen with a snapshot. If
+ * that transaction waits for a build in turn, the server sees no deadlock.
+ */
+const IS_WAITED_FOR = `select 1 as yes from pg_locks
+  where locktype = 'virtualxid' and not granted and pg_backend_pid() = any(pg_blocking_pids(pid))`;
+
 /** Runs `work` under a watch. SQLite has no server that could be silent. */
 export async function watched<T>(
   db: SqlDatabase<Dialect>,
@@ -49,7 +62,11 @@ export async function watched<T>(
   using link = linkSignals(signal);
   const { dialect } = db;
   if (dialect === 'sqlite')
-    return await work({ signal: link.signal, follow: () => Promise.resolve(), aside: (_, run) => run() });
+    return await work({
+      signal: link.signal,
+      follow: () => Promise.resolve(),
+      aside: (_, run) => run(link.signal).then(() => true),
+    });
   const giveUp = (): void => {
     link.abort(new DeadlineError(timeoutMs, 'waiting for the server during a migration'));
   };
@@ -97,19 +114,20 @@ export async function watched<T>(
   };
   const aside: Watch['aside'] = async (followed, run) => {
     await loop?.stop(0);
-    const running = run();
+    using own = linkSignals(link.signal);
+    const running = run(own.signal);
     const ended = Promise.allSettled([running]);
     try {
       // A statement without values also ends the snapshot of the one before, for which a concurrent build would wait.
-      do await ask(followed, 'select 1');
+      do if ((await ask(followed, IS_WAITED_FOR)).rows.length > 0) return false;
       while (!(await settleWithin(runtime, PING_MS, ended)));
-    } catch (error) {
-      // The work must not outlive the session, which has the lock on migrations.
-      link.abort(error);
-      throw error;
+    } finally {
+      // The work must not outlive the transaction, which has the lock on migrations.
+      own.abort(new Error('the transaction of the migration ends'));
+      loop = startLooking();
     }
-    loop = startLooking();
     await running;
+    return true;
   };
   try {
     return await work({ signal: link.signal, follow, aside });

@@ -277,6 +277,30 @@ test("a concurrent build ends when the migration's own connection is lost", asyn
   await expect.poll(builds).toBe(0);
 });
 
+test('a migration gives way to a concurrent build that waits for its transaction', async () => {
+  const set = await slowIndexOn('crossed');
+  const waiting = `select 1 from pg_stat_activity where wait_event = 'virtualxid' and query like '%concurrently crossed_old%'`;
+  let earlier: Promise<unknown> | undefined;
+  const crossed: typeof db = {
+    dialect: db.dialect,
+    query: (...all) => db.query(...all),
+    session: (...all) => db.session(...all),
+    transaction: (work, options) =>
+      db.transaction(async (tx) => {
+        if (earlier !== undefined) return work(tx);
+        // Any statement has a snapshot. A cursor keeps it until the other build has seen it.
+        await tx.query('declare held cursor for select 1');
+        earlier = open().query('create index concurrently crossed_old on crossed (n)');
+        await expect.poll(async () => (await db.query(waiting)).rowCount).toBe(1);
+        await tx.query('close held');
+        return work(tx);
+      }, options),
+  };
+  expect(await migrate(crossed, set)).toEqual({ applied: [2] });
+  await earlier;
+  expect(await indexesOf('crossed')).toEqual(expect.arrayContaining(['crossed_n', 'crossed_old']));
+});
+
 test('a large index whose builds all end in lock_timeout is refused', async () => {
   const set = await slowIndexOn('hurried');
   const report = await open().connect();
