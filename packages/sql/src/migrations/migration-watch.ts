@@ -52,6 +52,9 @@ const AT_WORK = {
  */
 const IS_WAITED_FOR = `select 1 as yes from pg_locks
   where locktype = 'virtualxid' and not granted and pg_backend_pid() = any(pg_blocking_pids(pid))`;
+const MAY_SEE_LOCKS = `select 1 as yes where has_table_privilege('pg_catalog.pg_locks', 'select')
+  and has_function_privilege('pg_catalog.pg_lock_status()', 'execute')
+  and has_function_privilege('pg_catalog.pg_blocking_pids(int)', 'execute')`;
 
 /** Runs `work` under a watch. SQLite has no server that could be silent. */
 export async function watched<T>(
@@ -113,13 +116,15 @@ export async function watched<T>(
     loop = startLooking();
   };
   const aside: Watch['aside'] = async (followed, run) => {
+    const ping =
+      (await ask(followed, MAY_SEE_LOCKS)).rows.length > 0 ? IS_WAITED_FOR : 'select 1 where false';
     await loop?.stop(0);
     using own = linkSignals(link.signal);
     const running = run(own.signal);
     const ended = Promise.allSettled([running]);
     try {
       // A statement without values also ends the snapshot of the one before, for which a concurrent build would wait.
-      do if ((await ask(followed, IS_WAITED_FOR)).rows.length > 0) return false;
+      do if ((await ask(followed, ping)).rows.length > 0) return false;
       while (!(await settleWithin(runtime, PING_MS, ended)));
     } finally {
       // The work must not outlive the transaction, which has the lock on migrations.

@@ -329,12 +329,13 @@ test('a large index is built concurrently when the second of two connections is 
   await busy;
 });
 
-test("a large index is built concurrently when the role's second connection is refused at first", async () => {
+test('a large index is built concurrently by a role that may not see locks, and gets its second connection late', async () => {
   const set = await slowIndexOn('limited');
   const url = new URL(database.url);
   const role = (url.username = url.password = `${url.pathname.slice(1)}_limited`);
   await db.query(`create role ${role} login password '${role}' connection limit 2;
-    alter table limited owner to ${role}; grant all on quorate_migration to ${role}; grant create on schema public to ${role}`);
+    alter table limited owner to ${role}; grant all on quorate_migration to ${role}; grant create on schema public to ${role};
+    revoke select on pg_locks from public`);
   const [other, sql] = [new pg.Client(url.href), postgres(url.href, { onnotice: () => undefined })];
   onTestFinished(async () => {
     await sql.end({ timeout: 0 });
