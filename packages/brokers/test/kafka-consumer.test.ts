@@ -68,9 +68,9 @@ it('follows partitions that come and go after the join, as with the group protoc
   const records = new PassThrough({ objectMode: true });
   const consumer = Object.assign(new EventEmitter(), {
     assignments: [] as { topic: string; partitions: number[] }[],
-    consume() {
+    consume(_: unknown, done: (error: null, stream: unknown) => void) {
       consumer.emit('consumer:group:join');
-      return Promise.resolve(records);
+      done(null, records);
     },
     metadata: () => Promise.resolve({ topics: new Map() }),
     commit: () => Promise.resolve(),
