@@ -4,7 +4,7 @@
  * @packageDocumentation
  */
 import type { ReceivedMessage, Subscription } from '@quorate/brokers';
-import { abortable, deferred, optionNames } from '@quorate/runtime';
+import { abortable, deferred, optionNames, retry, systemRuntime } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './context.js';
 import { fullServerCheck } from './full-server.js';
@@ -56,6 +56,8 @@ export interface ConformanceOptions {
    */
   readonly timeoutMs?: number;
 }
+
+const codeOf = (error: unknown): unknown => (error as { readonly code?: unknown }).code;
 
 const checks: readonly Check[] = [
   {
@@ -111,13 +113,20 @@ const checks: readonly Check[] = [
       const broker = await context.open();
       const signal = new AbortController().signal;
       const message = context.message('a', 1);
-      const [outcome] = await broker.publish([message], signal);
-      if (typeof outcome === 'object') {
-        assert.equal((outcome.failed as { readonly code?: unknown }).code, 'NO_SUBSCRIBER');
-      }
+      const isTaken = async (): Promise<boolean> => {
+        const [outcome] = await broker.publish([message], signal);
+        if (typeof outcome === 'object' && codeOf(outcome.failed) !== 'NO_SUBSCRIBER') throw outcome.failed;
+        return outcome === 'published';
+      };
+      // A server that is still creating the topic has neither taken nor refused the message.
+      const wasTaken = await retry(systemRuntime, isTaken, {
+        attempts: 5,
+        minMs: 500,
+        retryable: (error) => codeOf(error) === 'BROKER_UNAVAILABLE',
+      });
       const inbox = new Inbox();
       await broker.subscribe([topic], group, inbox.add);
-      if (outcome !== 'published') await context.publish(broker, message);
+      if (!wasTaken) await context.publish(broker, message);
       await inbox.count(context, 1);
     },
   },
