@@ -172,3 +172,64 @@ it('commits nothing while it is idle, because the topic could be replaced before
   await expect.poll(() => reads).toBeGreaterThan(1);
   expect(commits.filter((offset) => offset === 1n)).toHaveLength(1);
 });
+
+/** A member that has committed offset 1 in the topic with the id `old`. The clusters' tests do this with real clients. */
+async function memberWithIds() {
+  const partition = { topic: 't', partition: 0 };
+  const state = {
+    id: 'old',
+    reads: 0,
+    joins: [] as KafkaJoin[],
+    commits: [] as unknown[],
+    errors: [] as string[],
+  };
+  const client: KafkaClient = {
+    send: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    member: (request) => ({
+      join: () => Promise.resolve(state.joins.push(request)).then(() => request.assigned([partition])),
+      commit: ([first]) => Promise.resolve(state.commits.push(first?.offset)),
+      topicIds() {
+        state.reads++;
+        return Promise.resolve(new Map([['t', state.id]]));
+      },
+      leave: () => Promise.resolve(),
+    }),
+  };
+  const onError = (error) => state.errors.push(describeError(error));
+  const broker = kafkaBroker(client, { sessionTimeoutMs: 300_000, onError });
+  let handled = 0;
+  await broker.subscribe(['t'], 'g', () => handled++);
+  const handle = async (offset: number): Promise<void> => {
+    await state.joins[0]?.receive({
+      ...partition,
+      offset: BigInt(offset),
+      key: null,
+      value: null,
+      headers: [],
+    });
+    await expect.poll(() => handled).toBe(offset + 1);
+  };
+  await handle(0);
+  await expect.poll(() => [state.commits, state.reads]).toEqual([[1n], 2]);
+  return { state, broker, handle, partition };
+}
+
+it('sets the group back to the start when its last commit before a close has reached a new topic', async () => {
+  const { state, broker, handle } = await memberWithIds();
+  state.id = 'new';
+  await handle(1);
+  await broker.close();
+  expect(state.commits).toEqual([1n, 2n, 0n]);
+  expect(state.errors).toEqual([expect.stringContaining('MESSAGES_LOST')]);
+});
+
+it("keeps the group's offsets when the member has joined again in a copy of the cluster", async () => {
+  const { state, broker, handle, partition } = await memberWithIds();
+  await state.joins[0]?.revoke?.();
+  state.id = 'of the copy';
+  state.joins[0]?.assigned([partition]);
+  await handle(1);
+  await broker.close();
+  expect([state.commits, state.errors]).toEqual([[1n, 2n], []]);
+});

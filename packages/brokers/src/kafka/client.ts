@@ -70,6 +70,11 @@ export interface KafkaMember {
    * may be. Without it a member notices neither a topic that was made again nor, before its first record, a silent server.
    */
   readonly committed?: (partitions: readonly KafkaPartition[]) => Promise<readonly KafkaOffset[]>;
+  /**
+   * Asks the server for the ids of these topics, and leaves out those that have none. Without it a commit that crosses the
+   * recreation of its topic makes the group skip records.
+   */
+  readonly topicIds?: (topics: readonly string[]) => Promise<ReadonlyMap<string, string>>;
   /** Goes back in a partition that was just assigned. For a client whose fetches can outlive a rebalance. */
   readonly seek?: (position: KafkaOffset) => void;
   /** Leaves the group and closes the connections, also after a join that failed. */

@@ -59,8 +59,12 @@ interface HasNative {
 
 type Place = KafkaPartition & { readonly offset: number };
 
+interface ConfluentAdmin extends Admin {
+  fetchTopicMetadata(request: object): Promise<{ name: string; topicId: { base64: string } }[]>;
+}
+
 interface ConfluentConsumer extends Consumer, HasNative {
-  dependentAdmin(): Admin;
+  dependentAdmin(): ConfluentAdmin;
   committed(
     partitions: readonly KafkaPartition[],
     timeoutMs: number,
@@ -77,6 +81,9 @@ const WARNING = 4;
 const CONNECT_ONCE = { retry: { retries: 0 } };
 /** The delay between a member's attempts to connect. By default it may grow to 30 seconds, and a short outage would cost the lease. */
 const RECONNECT_MS = 1_000;
+
+/** The id of all topics on a server before Kafka 2.8. */
+const NO_ID = 'A'.repeat(22);
 
 const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
 
@@ -187,7 +194,10 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     calls.add(call);
     return call.finally(() => calls.delete(call));
   };
+  const admin = consumer.dependentAdmin();
   const member = memberOf(consumer, { receive }, async () => {
+    // This copies the consumer's lock in its present state, so it has to come before all other calls.
+    await admin.connect();
     const native = consumer._getInternalClient?.();
     native?.on('event.error', (error: unknown) => (isFatal(error) ? ended : failed)?.(error));
     native?.on(
@@ -252,6 +262,12 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
   };
   return {
     committed,
+    async topicIds(wanted) {
+      const found = await track(admin.fetchTopicMetadata({ topics: wanted, timeout: sessionTimeoutMs / 2 }));
+      return new Map(
+        found.flatMap(({ name, topicId: { base64 } }) => (base64 === NO_ID ? [] : [[name, base64]])),
+      );
+    },
     async join() {
       await member.join();
       if (isClassic) return;

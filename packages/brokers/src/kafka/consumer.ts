@@ -1,7 +1,8 @@
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
 // Before each commit it reads the group's offsets. They vanish with their topic, and must not be committed to a new one of that name.
-// The topic can still go between the two requests, so an idle member only reads, also after a rebalance.
+// The topic can still go between the two requests, so an idle member only reads, also after a rebalance. And after each commit
+// it reads the ids of its topics. If one has changed, the member sets the group back to the start of that topic, and leaves.
 import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
 import {
   abortable,
@@ -79,7 +80,7 @@ export async function consume(
     retryable: (error) =>
       hasJoined || ((isUnknownTopic(error) || isLoading(error)) && mayAppear(runtime.monotonic())),
     onRetry(error) {
-      if (!hasJoined || error === OFFSETS_MISSED) return;
+      if (!hasJoined || error === OFFSETS_MISSED || error === RECREATED) return;
       // A member that may not fetch can still join, so only a record shows the cure.
       if (isRefusal(error)) health.lacks('rights', error, { lapsesAfterMs: 1.5 * sessionTimeoutMs });
       health.failed(error);
@@ -108,6 +109,9 @@ const OFFSETS_MISSED = new BrokerError(
   'the server did not have the offsets of the group',
 );
 
+/** Ends a member that has reported the loss. The next one reads the new topic. */
+const RECREATED = new BrokerError('BROKER_UNAVAILABLE', 'a topic was deleted and created again');
+
 /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
 class Session {
   lease: Lease | undefined;
@@ -120,6 +124,9 @@ class Session {
   /** The readings of offsets in flight, for which a commit waits. */
   #reading: Promise<unknown> | undefined;
   #checking: Promise<unknown> | undefined;
+  /** The last reading of the topics' ids, for which a handover waits. */
+  #identifying: Promise<unknown> | undefined;
+  #isRewinding = false;
   #tellsPosition = false;
   #failedAtMs = -Infinity;
 
@@ -160,7 +167,7 @@ class Session {
         this.#member.join().then(() => closed),
         this.#ended.signal,
       );
-      await this.#commit('progress');
+      await this.#commitLast();
     } catch (cause) {
       const topics = isUnknownTopic(cause) ? ` ${JSON.stringify(request.topics)}` : '';
       throw clientFailure(client, `receiving${topics} from Kafka`, cause);
@@ -214,14 +221,14 @@ class Session {
     const advice = 'another member may now run their keys too; raise sessionTimeoutMs';
     if (!(await settleWithin(runtime, limitMs, handlers)))
       request.failed(new DeadlineError(limitMs, 'the handlers of a rebalance', advice));
-    await settleWithin(runtime, sessionTimeoutMs / 2, this.#commit('progress'));
+    await settleWithin(runtime, sessionTimeoutMs / 2, this.#commitLast());
     for (const one of leaving) one.isGivenUp = one.recalled.signal.aborted;
   }
 
   #assigned(partitions: readonly KafkaPartition[]): void {
     if (this.#ended.signal.aborted) return;
     const fresh = this.#hold(partitions);
-    if (fresh.length > 0) this.#checking = this.#checkLosses(fresh);
+    if (fresh.length > 0) this.#checking = Promise.all([this.#checkLosses(fresh), this.#checkIds(undefined)]);
     this.#confirmed(this.shared.runtime.monotonic());
     this.shared.joined();
   }
@@ -339,14 +346,21 @@ class Session {
 
   /** Never rejects. */
   readonly #commit = coalesce<'progress' | 'renewal', undefined>(async (wanted) => {
-    const { runtime, sessionTimeoutMs, losses } = this.shared;
+    const { runtime, sessionTimeoutMs } = this.shared;
     const renews = wanted.includes('renewal');
     if (this.#ended.signal.aborted || (!renews && this.#due(false).size === 0)) return [];
     this.#reading ??= this.#checkOffsets().finally(() => (this.#reading = undefined));
     // A slow check must not cost a working member its lease.
     await settleWithin(runtime, sessionTimeoutMs / 4, Promise.all([this.#reading, renews && this.#checking]));
-    const [due, sentAtMs] = [this.#due(renews), runtime.monotonic()];
-    if (due.size === 0) return [];
+    const due = this.#due(renews);
+    if (due.size > 0) await this.#store(due);
+    this.#identifying = this.#checkIds(undefined);
+    return [];
+  });
+
+  async #store(due: ReadonlyMap<Progress, KafkaOffset>): Promise<void> {
+    const { runtime, losses } = this.shared;
+    const sentAtMs = runtime.monotonic();
     try {
       await abortable(this.#member.commit([...due.values()]), this.#ended.signal);
       this.#confirmed(sentAtMs);
@@ -356,8 +370,39 @@ class Session {
       const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
       if (hasMoved || isRefusal(error)) this.#failed('a commit', error);
     }
+  }
+
+  /** Commits before partitions are given up. Afterwards nobody could correct an offset that has reached a new topic. */
+  async #commitLast(): Promise<void> {
+    await this.#commit('progress');
+    await settleWithin(this.shared.runtime, this.shared.sessionTimeoutMs / 4, this.#identifying);
+  }
+
+  /** Never rejects: the next commit asks again. */
+  readonly #checkIds = coalesce<undefined, undefined>(async () => {
+    const own = [...this.#partitions.values()].filter(({ isGivenUp }) => !isGivenUp);
+    if (own.length === 0 || this.#isRewinding || this.#ended.signal.aborted) return [];
+    const topics = [...new Set(own.map(({ place }) => place.topic))];
+    const before = own.map(({ topicId }) => topicId);
+    const ids = await this.#member.topicIds?.(topics).catch(() => undefined);
+    const stale = own.filter((one, at) => {
+      const id = ids?.get(one.place.topic);
+      one.topicId ??= id;
+      return id !== undefined && id !== (before[at] ?? id);
+    });
+    if (stale.length > 0) await this.#rewind(stale);
     return [];
   });
+
+  /** Commits the start of these partitions, and ends the member once its handlers have ended. */
+  async #rewind(stale: readonly Progress[]): Promise<void> {
+    this.#isRewinding = true;
+    for (const one of stale) one.rewind();
+    const handover = this.#revoke(undefined);
+    await this.#commit('progress');
+    for (const topic of new Set(stale.map(({ place }) => place.topic))) this.shared.losses.recreated(topic);
+    void handover.then(() => this.#end(RECREATED));
+  }
 
   /** Ends the member if the group's offsets are missing. With nothing to commit, the server's answer is the sign of life. */
   async #checkOffsets(): Promise<void> {
@@ -367,8 +412,8 @@ class Session {
     const asked = own.length > 0 ? own : request.topics.map((topic) => ({ topic, partition: 0 }));
     try {
       const answer = this.#member.committed?.(asked);
-      if (answer !== undefined && !(await losses.keepsOffsets(answer, own.length > 0)))
-        this.#end(OFFSETS_MISSED);
+      const hasMissed = answer !== undefined && !(await losses.keepsOffsets(answer, own.length > 0));
+      if (hasMissed && !this.#isRewinding) this.#end(OFFSETS_MISSED);
       if (this.#ended.signal.aborted || this.#due(true).size > 0) return;
       // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
       if (this.lease?.isHeld() === true) this.lease.renewed(sentAtMs);

@@ -17,6 +17,7 @@ import {
   partitionName,
 } from './client.js';
 import { intercept } from './failures.js';
+import { type KafkajsNode, readTopicIds } from './topic-ids.js';
 import { keyHash } from '../driver/key-hash.js';
 
 /** A `Kafka` of `kafkajs` (2), or a `KafkaJS.Kafka` of `@confluentinc/kafka-javascript` (1). */
@@ -69,7 +70,7 @@ interface Fetcher {
 }
 
 interface GroupCluster extends Cluster {
-  findGroupCoordinator: (request: object) => Promise<unknown>;
+  findGroupCoordinator: (request: object) => Promise<KafkajsNode>;
   findBroker: (request: object) => Promise<Fetcher>;
 }
 
@@ -128,12 +129,13 @@ function kafkajsMember(kafka: KafkaFactory, request: KafkaJoin): KafkaMember {
   });
   endWhenSilent(consumer, request);
   let hasLeft = false;
+  let coordinator: KafkajsNode | undefined;
   const subscribe = (): Promise<void> => {
     // Each join begins with this call, and KafkaJS waits for none of its events.
     intercept(request, cluster, 'findGroupCoordinator', (find) => async (wanted) => {
       await request.revoke?.();
       if (hasLeft) throw new Error('the member has left its group');
-      return find(wanted);
+      return (coordinator = await find(wanted));
     });
     watchFetches(cluster, request);
     return consumer.subscribe({ topics, fromBeginning: true });
@@ -155,6 +157,7 @@ function kafkajsMember(kafka: KafkaFactory, request: KafkaJoin): KafkaMember {
   return {
     ...member,
     ...(kafka.admin && { committed }),
+    topicIds: (wanted) => readTopicIds(coordinator, wanted),
     seek: (one) => consumer.seek({ ...one, offset: String(one.offset) }),
     leave() {
       hasLeft = true;

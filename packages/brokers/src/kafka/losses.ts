@@ -1,9 +1,7 @@
 // Kafka deletes records by their age or size, whether a group has read them or not, and a group's offsets with their topic.
 //
-// A client that goes back behind the group's offset is reported too. The group can skip records of a
-// recreated topic if the check of its offsets gets no answer, or the topic is replaced right after it. A
-// coordinator that has just started may lack the offsets, so the member rejoins and asks once more before it
-// reports.
+// A client that goes back behind the group's offset is reported too. A coordinator that has just started may
+// lack the offsets, so the member rejoins and asks once more before it reports.
 import { BrokerError, type ConsumeRequest } from '@quorate/brokers';
 import { type KafkaOffset, type KafkaPartition, type KafkaPosition, partitionName } from './client.js';
 
@@ -58,6 +56,12 @@ export class Losses {
   wentBack(place: KafkaPartition): void {
     this.#committed.delete(partitionName(place));
     this.#replaced(place.topic);
+  }
+
+  /** Reports that a topic has another id than before. */
+  recreated(topic: string): void {
+    for (const [name, one] of this.#committed) if (one.topic === topic) this.#committed.delete(name);
+    this.#replaced(topic);
   }
 
   #replaced(topic: string): void {

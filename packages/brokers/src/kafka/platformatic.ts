@@ -321,12 +321,12 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
     // In the new protocol, a closed client without an id tries to join until its stack overflows.
     if (consumer.closed) consumer.memberId ??= '';
   });
-  // The client goes on at its old offsets in a topic that was made again, and in the classic protocol never takes up an added partition.
+  // In the classic protocol the client never takes up an added partition.
   let layout: string | undefined;
   const checkLayout = async (): Promise<void> => {
     const found = (await consumer.metadata({ topics })).topics;
-    const now = topics.map((topic) => [found.get(topic)?.id, found.get(topic)?.partitionsCount]).join();
-    if ((layout ??= now) !== now) end(new Error('a topic has got more partitions, or was made again'));
+    const now = topics.map((topic) => found.get(topic)?.partitionsCount).join();
+    if ((layout ??= now) !== now) end(new Error('a topic has got another number of partitions'));
   };
   return {
     async committed(partitions) {
@@ -337,6 +337,14 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
       }));
       const found = await consumer.listCommittedOffsets({ topics: asked });
       return partitions.map((one) => ({ ...one, offset: found.get(one.topic)?.[one.partition] ?? -1n }));
+    },
+    async topicIds(wanted) {
+      const options = { topics: [...wanted], forceUpdate: true, autocreateTopics: false, retries: 0 };
+      const found = [...(await consumer.metadata(options)).topics];
+      // For a server without ids the client has the name, or zeros.
+      return new Map(
+        found.flatMap(([name, { id }]) => (id === name || /^[0-]+$/.test(id) ? [] : [[name, id]])),
+      );
     },
     join: () =>
       new Promise((resolve, reject) => {

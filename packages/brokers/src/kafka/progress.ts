@@ -22,8 +22,11 @@ export class Progress {
   isGivenUp = false;
   /** The client's position. */
   next: bigint | undefined;
+  /** The topic's id in this assignment. A member that joins again may be in another cluster, whose copy has the same offsets. */
+  topicId: string | undefined;
   /** The offset of the last record that the subscription got. */
   #delivered = -1n;
+  #isRewound = false;
 
   /** `committed` is the group's offset, if it is known. It is not committed again, because its topic may have been replaced. */
   constructor(
@@ -33,6 +36,7 @@ export class Progress {
 
   /** The offset at which the group has to go on. */
   get offset(): bigint | undefined {
+    if (this.#isRewound) return 0n;
     const { next, unfinished } = this;
     return next && unfinished.keys().reduce((lowest, one) => (one < lowest ? one : lowest), next);
   }
@@ -67,9 +71,14 @@ export class Progress {
     this.unfinished.set(offset, undefined);
   }
 
+  /** Gives up all progress, since it was made in a topic that is gone. The last commit may have reached the new one. */
+  rewind(): void {
+    [this.#isRewound, this.committed] = [true, undefined];
+  }
+
   restart(committed: bigint | undefined): void {
     this.unfinished.clear();
-    [this.recalled, this.isGivenUp] = [new AbortController(), false];
-    [this.next, this.committed] = [undefined, committed];
+    [this.recalled, this.isGivenUp, this.#isRewound] = [new AbortController(), false, false];
+    [this.next, this.committed, this.topicId] = [undefined, committed, undefined];
   }
 }

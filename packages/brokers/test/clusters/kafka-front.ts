@@ -10,13 +10,13 @@ const ADDRESS = `${HOST}\0\0`;
 
 /**
  * A proxy in front of a single node. Clients go to the address that the server names, so it writes its own port into the answers.
- * `change` may write into each request.
+ * `change` may write into each request, and hold it back with a promise.
  */
-export async function kafkaFront(url: string, change?: (request: Buffer) => void) {
+export async function kafkaFront(url: string, change?: (request: Buffer) => unknown) {
   const sockets: Socket[] = [];
-  const requests = eachFrame((frame) => {
-    change?.(frame);
-    return Promise.resolve(frame);
+  const requests = eachFrame(async (frame) => {
+    await change?.(frame);
+    return frame;
   });
   const answers = eachFrame((frame) => {
     for (let at = frame.indexOf(ADDRESS); at >= 0; at = frame.indexOf(ADDRESS, at + 1))
