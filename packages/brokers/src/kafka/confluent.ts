@@ -46,6 +46,7 @@ interface NativeClient extends EventEmitter {
     options: object,
     done: (error: unknown, found: { topics: { name: string; partitions: unknown[] }[] }) => void,
   ): void;
+  clusterId?: (timeoutMs: number, done: (error: unknown, id: string) => void) => void;
   getWatermarkOffsets(topic: string, partition: number): { lowOffset: number };
   consume: (count: number, done: (error: unknown, records?: Place[]) => void) => void;
   assignmentLost: () => boolean;
@@ -85,6 +86,7 @@ const RECONNECT_MS = 1_000;
 /** The id of all topics on a server before Kafka 2.8. */
 const NO_ID = 'A'.repeat(22);
 
+const atLeastZero = (offset = 0n): bigint => (offset > 0n ? offset : 0n);
 const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
 
 /**
@@ -247,7 +249,7 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     else native.commit(offsets.map((one) => ({ ...one, offset: Number(one.offset) })));
     const stored = new Map((await committed(offsets)).map((one) => [partitionName(one), one.offset]));
     // The client reads a stored 0 as no offset.
-    return offsets.find((one) => one.offset > 0n && stored.get(partitionName(one)) !== one.offset);
+    return offsets.find((one) => atLeastZero(stored.get(partitionName(one))) !== one.offset);
   };
   const commit: KafkaMember['commit'] = async (offsets) => {
     const handoversBefore = handovers;
@@ -260,14 +262,20 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     if (missing !== undefined)
       throw new Error(`the server has not stored offset ${missing.offset} of ${partitionName(missing)}`);
   };
+  let firstCluster: string | undefined;
+  const topicIds: NonNullable<KafkaMember['topicIds']> = async (wanted) => {
+    const [native, timeout] = [consumer._getInternalClient?.(), sessionTimeoutMs / 2];
+    const found = await admin.fetchTopicMetadata({ topics: wanted, timeout });
+    // The client repeats the request until it is answered, perhaps by a copy that has taken the cluster's place.
+    const cluster = await (native?.clusterId && promisify(native.clusterId.bind(native))(timeout));
+    if ((firstCluster ??= cluster) !== cluster) return new Map();
+    return new Map(
+      found.flatMap(({ name, topicId }) => (topicId.base64 === NO_ID ? [] : [[name, topicId.base64]])),
+    );
+  };
   return {
     committed,
-    async topicIds(wanted) {
-      const found = await track(admin.fetchTopicMetadata({ topics: wanted, timeout: sessionTimeoutMs / 2 }));
-      return new Map(
-        found.flatMap(({ name, topicId: { base64 } }) => (base64 === NO_ID ? [] : [[name, base64]])),
-      );
-    },
+    topicIds: (wanted) => track(topicIds(wanted)),
     async join() {
       await member.join();
       if (isClassic) return;

@@ -12,6 +12,7 @@ import {
   onAbort,
   retry,
   type Runtime,
+  sleep,
   type Timer,
 } from '@quorate/runtime';
 import {
@@ -40,6 +41,7 @@ import { fromKafka, type RecordFormat } from './records.js';
 const LEASE_SHARE = 0.9;
 /** The longest time for which progress waits for its commit. A crash repeats the messages of that time. */
 const COMMIT_MS = 500;
+const REWIND_ATTEMPTS = 10;
 
 /** The settings and the state that all members of a subscription share. */
 interface Shared {
@@ -126,6 +128,8 @@ class Session {
   #checking: Promise<unknown> | undefined;
   /** The last reading of the topics' ids, for which a handover waits. */
   #identifying: Promise<unknown> | undefined;
+  /** The ids that were first read in this assignment. */
+  #topicIds = new Map<string, string>();
   #isRewinding = false;
   #tellsPosition = false;
   #failedAtMs = -Infinity;
@@ -228,7 +232,11 @@ class Session {
   #assigned(partitions: readonly KafkaPartition[]): void {
     if (this.#ended.signal.aborted) return;
     const fresh = this.#hold(partitions);
-    if (fresh.length > 0) this.#checking = Promise.all([this.#checkLosses(fresh), this.#checkIds(undefined)]);
+    this.#topicIds = new Map();
+    this.#checking = Promise.all([
+      fresh.length > 0 ? this.#checkLosses(fresh) : this.#checking,
+      this.#checkIds(undefined),
+    ]);
     this.#confirmed(this.shared.runtime.monotonic());
     this.shared.joined();
   }
@@ -346,31 +354,26 @@ class Session {
 
   /** Never rejects. */
   readonly #commit = coalesce<'progress' | 'renewal', undefined>(async (wanted) => {
-    const { runtime, sessionTimeoutMs } = this.shared;
+    const { runtime, sessionTimeoutMs, losses } = this.shared;
     const renews = wanted.includes('renewal');
     if (this.#ended.signal.aborted || (!renews && this.#due(false).size === 0)) return [];
     this.#reading ??= this.#checkOffsets().finally(() => (this.#reading = undefined));
     // A slow check must not cost a working member its lease.
     await settleWithin(runtime, sessionTimeoutMs / 4, Promise.all([this.#reading, renews && this.#checking]));
-    const due = this.#due(renews);
-    if (due.size > 0) await this.#store(due);
-    this.#identifying = this.#checkIds(undefined);
-    return [];
-  });
-
-  async #store(due: ReadonlyMap<Progress, KafkaOffset>): Promise<void> {
-    const { runtime, losses } = this.shared;
-    const sentAtMs = runtime.monotonic();
+    const [due, sentAtMs] = [this.#due(renews), runtime.monotonic()];
+    if (due.size === 0) return [];
     try {
       await abortable(this.#member.commit([...due.values()]), this.#ended.signal);
       this.#confirmed(sentAtMs);
       for (const [progress, { offset }] of due) progress.committed = offset;
       losses.noteCommitted(due.values());
+      this.#identifying = this.#checkIds(undefined);
     } catch (error) {
       const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
       if (hasMoved || isRefusal(error)) this.#failed('a commit', error);
     }
-  }
+    return [];
+  });
 
   /** Commits before partitions are given up. Afterwards nobody could correct an offset that has reached a new topic. */
   async #commitLast(): Promise<void> {
@@ -378,30 +381,37 @@ class Session {
     await settleWithin(this.shared.runtime, this.shared.sessionTimeoutMs / 4, this.#identifying);
   }
 
-  /** Never rejects: the next commit asks again. */
+  /**
+   * Runs after an assignment and after a commit that was stored, when the server knows this member. A copy of the cluster has
+   * other ids too, but it refuses the member, and its offsets must stay. Never rejects: the next commit asks again.
+   */
   readonly #checkIds = coalesce<undefined, undefined>(async () => {
     const own = [...this.#partitions.values()].filter(({ isGivenUp }) => !isGivenUp);
     if (own.length === 0 || this.#isRewinding || this.#ended.signal.aborted) return [];
-    const topics = [...new Set(own.map(({ place }) => place.topic))];
-    const before = own.map(({ topicId }) => topicId);
-    const ids = await this.#member.topicIds?.(topics).catch(() => undefined);
-    const stale = own.filter((one, at) => {
-      const id = ids?.get(one.place.topic);
-      one.topicId ??= id;
-      return id !== undefined && id !== (before[at] ?? id);
-    });
-    if (stale.length > 0) await this.#rewind(stale);
+    const [known, topics] = [this.#topicIds, new Set(own.map(({ place }) => place.topic))];
+    const ids = (await this.#member.topicIds?.([...topics]).catch(() => undefined)) ?? [];
+    const changed = [...ids].flatMap(([topic, id]) => (known.getOrInsert(topic, id) === id ? [] : [topic]));
+    if (changed.length > 0) await this.#rewind(changed);
     return [];
   });
 
-  /** Commits the start of these partitions, and ends the member once its handlers have ended. */
-  async #rewind(stale: readonly Progress[]): Promise<void> {
+  /** Commits the start of these topics, and ends the member once its handlers have ended. */
+  async #rewind(topics: readonly string[]): Promise<void> {
+    const { runtime, sessionTimeoutMs, losses } = this.shared;
+    const stale = [...this.#partitions.values()].filter(({ place }) => topics.includes(place.topic));
     this.#isRewinding = true;
     for (const one of stale) one.rewind();
-    const handover = this.#revoke(undefined);
-    await this.#commit('progress');
-    for (const topic of new Set(stale.map(({ place }) => place.topic))) this.shared.losses.recreated(topic);
-    void handover.then(() => this.#end(RECREATED));
+    // In the new protocol, the server refuses a commit that crosses a rebalance.
+    for (let attempt = 1; attempt <= REWIND_ATTEMPTS; attempt++) {
+      await this.#commit('progress');
+      if (stale.every(({ committed, lost }) => committed === 0n || lost.signal.aborted)) break;
+      await sleep(runtime, sessionTimeoutMs / 20, { signal: this.#ended.signal }).catch(() => undefined);
+    }
+    for (const topic of topics) {
+      const own = stale.filter(({ place }) => place.topic === topic);
+      losses.recreated(topic, own.length > 0 && own.every(({ committed }) => committed === 0n));
+    }
+    void this.#revoke(undefined).then(() => this.#end(RECREATED));
   }
 
   /** Ends the member if the group's offsets are missing. With nothing to commit, the server's answer is the sign of life. */

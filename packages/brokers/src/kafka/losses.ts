@@ -59,9 +59,14 @@ export class Losses {
   }
 
   /** Reports that a topic has another id than before. */
-  recreated(topic: string): void {
+  recreated(topic: string, isRewound: boolean): void {
     for (const [name, one] of this.#committed) if (one.topic === topic) this.#committed.delete(name);
     this.#replaced(topic);
+    if (isRewound) return;
+    const message =
+      `${JSON.stringify(topic)} was created again, and ${this.#group} may skip its first records, because a member left before it ` +
+      "could set the group back. Stop the members, and reset the group's offsets in that topic to the earliest";
+    this.request.failed(new BrokerError('MESSAGES_LOST', message));
   }
 
   #replaced(topic: string): void {

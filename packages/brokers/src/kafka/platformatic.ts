@@ -321,12 +321,12 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
     // In the new protocol, a closed client without an id tries to join until its stack overflows.
     if (consumer.closed) consumer.memberId ??= '';
   });
-  // In the classic protocol the client never takes up an added partition.
+  // The client goes on at its old offsets in a topic that was made again, or drops it. In the classic protocol it never takes up an added partition.
   let layout: string | undefined;
   const checkLayout = async (): Promise<void> => {
     const found = (await consumer.metadata({ topics })).topics;
-    const now = topics.map((topic) => found.get(topic)?.partitionsCount).join();
-    if ((layout ??= now) !== now) end(new Error('a topic has got another number of partitions'));
+    const now = topics.map((topic) => [found.get(topic)?.id, found.get(topic)?.partitionsCount]).join();
+    if ((layout ??= now) !== now) end(new Error('a topic has got more partitions, or was made again'));
   };
   return {
     async committed(partitions) {

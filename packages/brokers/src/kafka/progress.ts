@@ -22,8 +22,6 @@ export class Progress {
   isGivenUp = false;
   /** The client's position. */
   next: bigint | undefined;
-  /** The topic's id in this assignment. A member that joins again may be in another cluster, whose copy has the same offsets. */
-  topicId: string | undefined;
   /** The offset of the last record that the subscription got. */
   #delivered = -1n;
   #isRewound = false;
@@ -74,11 +72,12 @@ export class Progress {
   /** Gives up all progress, since it was made in a topic that is gone. The last commit may have reached the new one. */
   rewind(): void {
     [this.#isRewound, this.committed] = [true, undefined];
+    this.recalled.abort();
   }
 
   restart(committed: bigint | undefined): void {
     this.unfinished.clear();
-    [this.recalled, this.isGivenUp, this.#isRewound] = [new AbortController(), false, false];
-    [this.next, this.committed, this.topicId] = [undefined, committed, undefined];
+    [this.recalled, this.isGivenUp] = [new AbortController(), false];
+    [this.next, this.committed] = [undefined, committed];
   }
 }

@@ -10,9 +10,13 @@ const ADDRESS = `${HOST}\0\0`;
 
 /**
  * A proxy in front of a single node. Clients go to the address that the server names, so it writes its own port into the answers.
- * `change` may write into each request, and hold it back with a promise.
+ * `change` may write into each request, and hold it back with a promise. `changeAnswer` may write into each answer.
  */
-export async function kafkaFront(url: string, change?: (request: Buffer) => unknown) {
+export async function kafkaFront(
+  url: string,
+  change?: (request: Buffer) => unknown,
+  changeAnswer?: (answer: Buffer) => void,
+) {
   const sockets: Socket[] = [];
   const requests = eachFrame(async (frame) => {
     await change?.(frame);
@@ -21,6 +25,7 @@ export async function kafkaFront(url: string, change?: (request: Buffer) => unkn
   const answers = eachFrame((frame) => {
     for (let at = frame.indexOf(ADDRESS); at >= 0; at = frame.indexOf(ADDRESS, at + 1))
       frame.writeInt32BE(port, at + HOST.length);
+    changeAnswer?.(frame);
     return Promise.resolve(frame);
   });
   const server = createServer({ noDelay: true }, (near) => {

@@ -1,14 +1,14 @@
 // @tier night
 // A topic is deleted, created and filled while a member's requests are under way, so that its client never sees it missing.
 import { kafkaBroker } from '@quorate/brokers/kafka';
-import { deferred, describeError } from '@quorate/runtime';
+import { deferred, describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { afterAll, describe, it, type TestContext, vi } from 'vitest';
 import { newName } from '../integration/broker-messages.js';
 import { operatorOf, variantOf, VARIANTS } from '../integration/kafka-variants.js';
 import { kafkaFront } from './kafka-front.js';
 import { realKafka, sessionsOf } from './real-kafka.js';
 
-vi.setConfig({ maxConcurrency: 20 });
+vi.setConfig({ maxConcurrency: 25 });
 
 const OFFSET_COMMIT = 8;
 /** Long enough for the member to stay in its group while its requests are held back. */
@@ -26,9 +26,14 @@ async function scene(variant: string, { expect, onTestFinished }: TestContext, w
   onTestFinished(() => operator[Symbol.asyncDispose]());
   await operator.create(topic, width);
   const [held, replaced] = [deferred(), deferred()];
+  let refusals = 0;
   let holds: 'nothing' | 'from the next commit' | 'all' = 'nothing';
   const front = await kafkaFront(cluster.brokers.join(), async (request) => {
-    if (holds === 'from the next commit' && request.readInt16BE(4) === OFFSET_COMMIT) holds = 'all';
+    const isCommit = request.readInt16BE(4) === OFFSET_COMMIT;
+    // The member's generation follows the name of its group.
+    if (isCommit && holds === 'all' && refusals-- > 0)
+      request.writeInt32BE(0, request.indexOf(topic) + topic.length);
+    if (isCommit && holds === 'from the next commit') holds = 'all';
     if (holds !== 'all') return;
     held.resolve();
     await replaced.promise;
@@ -51,7 +56,7 @@ async function scene(variant: string, { expect, onTestFinished }: TestContext, w
     return (found?.partitions ?? []).map(({ offset }) => offset).sort();
   };
   return {
-    ...{ got, send },
+    ...{ got, errors, send },
     subscribe: (before?: () => Promise<void>) =>
       broker.subscribe([topic], topic, async ({ payload }) => {
         got.push(payload as number);
@@ -59,9 +64,10 @@ async function scene(variant: string, { expect, onTestFinished }: TestContext, w
       }),
     untilCommitted: (...offsets: string[]) => expect.poll(committed, { interval: 250 }).toEqual(offsets),
     hold: (what: typeof holds) => (holds = what),
+    refuseLaterCommits: (count: number) => (refusals = count),
     async replace() {
       await held.promise;
-      await operator.admin.deleteTopics({ topics: [topic] });
+      await operator.remove(topic);
       await operator.create(topic, width);
       await send(NEW);
       replaced.resolve();
@@ -82,6 +88,22 @@ describe.concurrent.each(VARIANTS)('%s reads the new topic from its start', (var
     await replace();
     await expectAllNew();
     await untilCommitted('7');
+  });
+
+  it('or says that it could not, when the server refuses to set the group back at first', async (context) => {
+    const { subscribe, send, hold, refuseLaterCommits, replace, expectAllNew, errors } = await scene(
+      variant,
+      context,
+    );
+    await send([0, 1, 2]);
+    hold('from the next commit');
+    refuseLaterCommits(1);
+    await subscribe();
+    await replace();
+    // This client takes the refusal for the end of its membership, and gives the partition up.
+    if (variant === 'platformatic-classic')
+      await context.expect.poll(() => errors.join()).toContain("reset the group's offsets");
+    else await expectAllNew();
   });
 
   it('when a later commit arrives in it, and another partition is idle', async (context) => {
@@ -111,3 +133,39 @@ describe.concurrent.each(VARIANTS)('%s reads the new topic from its start', (var
     await expectAllNew();
   });
 });
+
+it.concurrent.for(VARIANTS)(
+  '%s reads all of a new topic in two members under steady traffic',
+  async (variant, context) => {
+    const [groupId, replaced, other] = [newName(), newName(), newName()];
+    await using operator = await operatorOf(cluster.brokers);
+    await Promise.all([replaced, other].map((topic) => operator.create(topic, 2)));
+    const got = new Set<unknown>();
+    const join = async (): Promise<void> => {
+      const broker = kafkaBroker(variantOf(variant, cluster.brokers), { onError: () => undefined });
+      context.onTestFinished(() => broker.close({ drainMs: 0 }));
+      await broker.subscribe([replaced, other], groupId, ({ payload }) => got.add(payload));
+    };
+    await Promise.all([join(), join()]);
+    let sent = 0;
+    const send = async (topic: string, count: number): Promise<number[]> => {
+      const payloads = Array.from({ length: count }, () => sent++);
+      const messages = payloads.map((n) => ({ partition: n % 2, key: String(n % 2), value: String(n) }));
+      await context.expect.poll(() => operator.producer.send({ topic, messages })).toHaveLength(2);
+      return payloads;
+    };
+    const sendSteadily = async (): Promise<number[]> => {
+      const payloads: number[] = [];
+      for (let round = 0; round < 15; round++) {
+        payloads.push(...(await send(replaced, 2)), ...(await send(other, 2)));
+        await sleep(systemRuntime, 200);
+      }
+      return payloads;
+    };
+    await sendSteadily();
+    await operator.remove(replaced);
+    await operator.create(replaced, 2);
+    const wanted = [...(await send(replaced, 100)), ...(await sendSteadily())];
+    await context.expect.poll(() => wanted.filter((n) => !got.has(n))).toEqual([]);
+  },
+);

@@ -49,7 +49,7 @@ async function scene(
   const topic = newName();
   const operator = await operatorOf(cluster.brokers);
   onTestFinished(() => operator[Symbol.asyncDispose]());
-  const { kafka, admin, producer, create, configure } = operator;
+  const { kafka, admin, producer, create, remove, configure } = operator;
   await create(topic, 1, given.settings);
   await expect.poll(() => admin.fetchTopicOffsets(topic)).toHaveLength(1);
   const [got, errors]: [ReceivedMessage[], string[]] = [[], []];
@@ -66,7 +66,7 @@ async function scene(
   const committed = async () =>
     (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0]?.partitions[0]?.offset;
   return {
-    ...{ topic, broker, got, errors, expect, kafka, admin, producer, create, configure },
+    ...{ topic, broker, got, errors, expect, kafka, admin, producer, create, remove, configure },
     payloads: () => [...new Set(got.map(({ payload }) => payload))],
     subscribe: () => broker.subscribe([topic], topic, (one) => got.push(one)),
     send: (payloads: number[], partition = 0) =>
@@ -77,12 +77,12 @@ async function scene(
 
 describe.concurrent.each(VARIANTS)('%s', (variant) => {
   it('reads a topic that was made again from its start, with new ids, and reports it', async (context) => {
-    const { topic, admin, create, subscribe, send, untilCommitted, payloads, got, errors, expect } =
+    const { topic, remove, create, subscribe, send, untilCommitted, payloads, got, errors, expect } =
       await scene(variant, context, { options: () => ({ timestampIdsFrom: 0 }) });
     await subscribe();
     await send(range(0, 3));
     await untilCommitted(3);
-    await admin.deleteTopics({ topics: [topic] });
+    await remove(topic);
     await create(topic);
     await send(range(3, 10));
     await expect.poll(() => got.slice(-7).map(({ payload }) => payload)).toEqual(range(3, 10));
@@ -91,7 +91,7 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
   });
 
   it('lets an inbox take each record of a recreated topic once', async (context) => {
-    const { topic, admin, broker, create, send, untilCommitted, expect } = await scene(variant, context);
+    const { topic, remove, broker, create, send, untilCommitted, expect } = await scene(variant, context);
     const db = sqliteDatabase(new DatabaseSync(':memory:'));
     await migrate(db, inboxSchema);
     const inbox = createInbox({ consumer: 'billing' });
@@ -101,21 +101,21 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
     );
     await send(range(0, 3));
     await untilCommitted(3);
-    await admin.deleteTopics({ topics: [topic] });
+    await remove(topic);
     await create(topic);
     await send(range(3, 10));
     await expect.poll(() => taken.toSorted()).toEqual(range(0, 10));
   });
 
   it('commits no old offset to a topic that was made again', async (context) => {
-    const { topic, admin, create, subscribe, send, untilCommitted, payloads, expect } = await scene(
+    const { topic, remove, create, subscribe, send, untilCommitted, payloads, expect } = await scene(
       variant,
       context,
     );
     const first = await subscribe();
     await send(range(0, 3));
     await untilCommitted(3);
-    await admin.deleteTopics({ topics: [topic] });
+    await remove(topic);
     await create(topic);
     // Two renewals of the session.
     await sleep(systemRuntime, 6_000);

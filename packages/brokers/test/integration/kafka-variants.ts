@@ -61,6 +61,16 @@ function untilKnown(node: string, topic: string): Promise<void> {
   return retry(systemRuntime, ask, { attempts: 100, maxMs: 1_000 });
 }
 
+function untilUnknown(node: string, topic: string): Promise<void> {
+  const ask = async (): Promise<void> => {
+    const admin = plainKafka([node], {}).admin();
+    await admin.connect();
+    const topics = await admin.listTopics().finally(() => admin.disconnect());
+    if (topics.includes(topic)) throw new Error(`${node} still has ${topic}`);
+  };
+  return retry(systemRuntime, ask, { attempts: 100, maxMs: 1_000 });
+}
+
 /** A connected admin and producer, which outwait a slow server. */
 export async function operatorOf(brokers: string[]) {
   const kafka = plainKafka(brokers, { retry: { retries: 30, maxRetryTime: 2_000 } });
@@ -77,6 +87,11 @@ export async function operatorOf(brokers: string[]) {
         timeout: 60_000,
       });
       await Promise.all(brokers.map((node) => untilKnown(node, topic)));
+    },
+    /** Resolves when no node has the topic. Until then it takes records, which vanish with it. */
+    remove: async (topic: string) => {
+      await admin.deleteTopics({ topics: [topic], timeout: 60_000 });
+      await Promise.all(brokers.map((node) => untilUnknown(node, topic)));
     },
     configure: (topic: string, name: string, value: string) =>
       admin.alterConfigs({
