@@ -177,6 +177,7 @@ it('commits nothing while it is idle, because the topic could be replaced before
 async function memberWithIds() {
   const partition = { topic: 't', partition: 0 };
   const state = {
+    cluster: 'first',
     id: 'old',
     reads: 0,
     joins: [] as KafkaJoin[],
@@ -191,7 +192,7 @@ async function memberWithIds() {
       commit: ([first]) => Promise.resolve(state.commits.push(first?.offset)),
       topicIds() {
         state.reads++;
-        return Promise.resolve(new Map([['t', state.id]]));
+        return Promise.resolve([{ cluster: state.cluster, topic: 't', id: state.id }]);
       },
       leave: () => Promise.resolve(),
     }),
@@ -227,7 +228,7 @@ it('sets the group back to the start when its last commit before a close has rea
 it("keeps the group's offsets when the member has joined again in a copy of the cluster", async () => {
   const { state, broker, handle, partition } = await memberWithIds();
   await state.joins[0]?.revoke?.();
-  state.id = 'of the copy';
+  [state.cluster, state.id] = ['copy', 'new'];
   state.joins[0]?.assigned([partition]);
   await handle(1);
   await broker.close();

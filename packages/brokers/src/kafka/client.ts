@@ -71,15 +71,19 @@ export interface KafkaMember {
    */
   readonly committed?: (partitions: readonly KafkaPartition[]) => Promise<readonly KafkaOffset[]>;
   /**
-   * Asks the server for the ids of these topics, and leaves out those that have none. Without it a commit that crosses the
-   * recreation of its topic makes the group skip records.
+   * Asks the server for its cluster's id and for those of these topics, and leaves out topics that have none. Without it a commit
+   * that crosses the recreation of its topic makes the group skip records.
    */
-  readonly topicIds?: (topics: readonly string[]) => Promise<ReadonlyMap<string, string>>;
+  readonly topicIds?: (
+    topics: readonly string[],
+  ) => Promise<readonly { readonly cluster: string; readonly topic: string; readonly id: string }[]>;
   /** Goes back in a partition that was just assigned. For a client whose fetches can outlive a rebalance. */
   readonly seek?: (position: KafkaOffset) => void;
   /** Leaves the group and closes the connections, also after a join that failed. */
   readonly leave: () => Promise<void>;
 }
+
+export type TopicIds = Awaited<ReturnType<NonNullable<KafkaMember['topicIds']>>>;
 
 /** The part that differs between Kafka clients. `kafkajsClient`, `confluentClient` and `platformaticClient` make one. */
 export interface KafkaClient {

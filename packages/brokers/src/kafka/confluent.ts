@@ -262,16 +262,14 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     if (missing !== undefined)
       throw new Error(`the server has not stored offset ${missing.offset} of ${partitionName(missing)}`);
   };
-  let firstCluster: string | undefined;
   const topicIds: NonNullable<KafkaMember['topicIds']> = async (wanted) => {
     const [native, timeout] = [consumer._getInternalClient?.(), sessionTimeoutMs / 2];
+    if (native?.clusterId === undefined) return [];
     const found = await admin.fetchTopicMetadata({ topics: wanted, timeout });
-    // The client repeats the request until it is answered, perhaps by a copy that has taken the cluster's place.
-    const cluster = await (native?.clusterId && promisify(native.clusterId.bind(native))(timeout));
-    if ((firstCluster ??= cluster) !== cluster) return new Map();
-    return new Map(
-      found.flatMap(({ name, topicId }) => (topicId.base64 === NO_ID ? [] : [[name, topicId.base64]])),
-    );
+    // From the answer that has just come.
+    const cluster = await promisify(native.clusterId.bind(native))(timeout);
+    const ids = found.map(({ name, topicId }) => ({ cluster, topic: name, id: topicId.base64 }));
+    return ids.filter(({ id }) => id !== NO_ID);
   };
   return {
     committed,

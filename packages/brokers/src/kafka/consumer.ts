@@ -31,6 +31,7 @@ import {
   type KafkaOffset,
   type KafkaPartition,
   partitionName,
+  type TopicIds,
 } from './client.js';
 import { clientFailure, isLoading, isRefusal, isUnknownTopic } from './failures.js';
 import { Losses } from './losses.js';
@@ -128,8 +129,8 @@ class Session {
   #checking: Promise<unknown> | undefined;
   /** The last reading of the topics' ids, for which a handover waits. */
   #identifying: Promise<unknown> | undefined;
-  /** The ids that were first read in this assignment. */
-  #topicIds = new Map<string, string>();
+  /** The ids of the topics in which this member has partitions, as it last read them. */
+  readonly #topicIds = new Map<string, TopicIds[number]>();
   #isRewinding = false;
   #tellsPosition = false;
   #failedAtMs = -Infinity;
@@ -231,12 +232,11 @@ class Session {
 
   #assigned(partitions: readonly KafkaPartition[]): void {
     if (this.#ended.signal.aborted) return;
+    // Other members have answered for the other topics, and may have read a new one for a long time.
+    const held = new Set(this.#partitions.values().map(({ place }) => place.topic));
+    for (const topic of this.#topicIds.keys()) if (!held.has(topic)) this.#topicIds.delete(topic);
     const fresh = this.#hold(partitions);
-    this.#topicIds = new Map();
-    this.#checking = Promise.all([
-      fresh.length > 0 ? this.#checkLosses(fresh) : this.#checking,
-      this.#checkIds(undefined),
-    ]);
+    if (fresh.length > 0) this.#checking = Promise.all([this.#checkLosses(fresh), this.#identify()]);
     this.#confirmed(this.shared.runtime.monotonic());
     this.shared.joined();
   }
@@ -367,11 +367,12 @@ class Session {
       this.#confirmed(sentAtMs);
       for (const [progress, { offset }] of due) progress.committed = offset;
       losses.noteCommitted(due.values());
-      this.#identifying = this.#checkIds(undefined);
     } catch (error) {
       const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
       if (hasMoved || isRefusal(error)) this.#failed('a commit', error);
     }
+    // A commit that has failed may be stored all the same.
+    void this.#identify();
     return [];
   });
 
@@ -381,16 +382,22 @@ class Session {
     await settleWithin(this.shared.runtime, this.shared.sessionTimeoutMs / 4, this.#identifying);
   }
 
-  /**
-   * Runs after an assignment and after a commit that was stored, when the server knows this member. A copy of the cluster has
-   * other ids too, but it refuses the member, and its offsets must stay. Never rejects: the next commit asks again.
-   */
+  #identify(): Promise<unknown> {
+    return (this.#identifying = this.#checkIds(undefined));
+  }
+
+  /** Never rejects: the next commit asks again. */
   readonly #checkIds = coalesce<undefined, undefined>(async () => {
     const own = [...this.#partitions.values()].filter(({ isGivenUp }) => !isGivenUp);
     if (own.length === 0 || this.#isRewinding || this.#ended.signal.aborted) return [];
-    const [known, topics] = [this.#topicIds, new Set(own.map(({ place }) => place.topic))];
-    const ids = (await this.#member.topicIds?.([...topics]).catch(() => undefined)) ?? [];
-    const changed = [...ids].flatMap(([topic, id]) => (known.getOrInsert(topic, id) === id ? [] : [topic]));
+    const topics = new Set(own.map(({ place }) => place.topic));
+    const changed: string[] = [];
+    for (const found of (await this.#member.topicIds?.([...topics]).catch(() => undefined)) ?? []) {
+      const known = this.#topicIds.get(found.topic);
+      // A copy of the cluster that has taken its place has the same offsets under other ids.
+      if (known?.cluster === found.cluster && known.id !== found.id) changed.push(found.topic);
+      this.#topicIds.set(found.topic, found);
+    }
     if (changed.length > 0) await this.#rewind(changed);
     return [];
   });
@@ -416,13 +423,16 @@ class Session {
 
   /** Ends the member if the group's offsets are missing. With nothing to commit, the server's answer is the sign of life. */
   async #checkOffsets(): Promise<void> {
-    const { request, runtime, losses } = this.shared;
+    const { request, runtime, losses, sessionTimeoutMs } = this.shared;
     const sentAtMs = runtime.monotonic();
     const own = [...this.#partitions.values()].map(({ place }) => place);
     const asked = own.length > 0 ? own : request.topics.map((topic) => ({ topic, partition: 0 }));
     try {
       const answer = this.#member.committed?.(asked);
       const hasMissed = answer !== undefined && !(await losses.keepsOffsets(answer, own.length > 0));
+      // The last commit may have given the new topic an offset in another partition.
+      if (hasMissed && !this.#isRewinding)
+        await settleWithin(runtime, sessionTimeoutMs / 5, this.#identifying);
       if (hasMissed && !this.#isRewinding) this.#end(OFFSETS_MISSED);
       if (this.#ended.signal.aborted || this.#due(true).size > 0) return;
       // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.

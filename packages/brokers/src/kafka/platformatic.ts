@@ -47,11 +47,12 @@ type Done<T> = (error: Error | null | undefined, result?: T) => void;
 type Stream = Readable & { readonly offsetsToFetch?: Map<string, bigint> };
 type Api = (...args: unknown[]) => void;
 
-/** The parts of Kafka's answers that tell of revocations and of positions that are out of range. */
+/** The parts of Kafka's answers that tell of revocations, of positions that are out of range, and of the cluster. */
 interface Answer {
   assignment?: { topicPartitions: { topicId: string; partitions: number[] }[] } | null;
   readonly responses?: { topicId: string; partitions: { partitionIndex: number; errorCode: number }[] }[];
   readonly errorCode?: number;
+  readonly clusterId?: string | null;
 }
 
 interface Consumer extends EventEmitter {
@@ -185,13 +186,25 @@ function delayRevocations(
     // The server repeats it with each heartbeat.
     if (!handover.isDone) answer.assignment = null;
   };
+  watchAnswers(consumer, request, 'ConsumerGroupHeartbeat', (answer) => {
+    if (answer.assignment) inspect(answer);
+  });
+}
+
+/** Lets `inspect` see and change the answers to one kind of request before the client does. */
+function watchAnswers(
+  consumer: Consumer,
+  request: KafkaJoin,
+  kind: string,
+  inspect: (answer: Answer) => void,
+): void {
   const watched =
     (api: Api): Api =>
     (...args) => {
       const done = args.pop() as Done<Answer>;
-      api(...args, (error: Error | null, answer?: Answer) => {
-        if (answer?.assignment) inspect(answer);
-        done(error, answer);
+      api(...args, (error: Error | null, answer?: Answer | null) => {
+        if (answer) inspect(answer);
+        done(error, answer ?? undefined);
       });
     };
   let key = Symbol('plt.kafka.base.getApi');
@@ -199,9 +212,7 @@ function delayRevocations(
     key = Object.getOwnPropertySymbols(at).find((one) => one.description === key.description) ?? key;
   const target = consumer as unknown as Record<symbol, (name: string, done: Done<Api>) => void>;
   intercept(request, target, key, (getApi) => (name, done) => {
-    getApi(name, (error, api) =>
-      done(error, api && name === 'ConsumerGroupHeartbeat' ? Object.assign(watched(api), api) : api),
-    );
+    getApi(name, (error, api) => done(error, api && name === kind ? Object.assign(watched(api), api) : api));
   });
 }
 
@@ -328,6 +339,9 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
     const now = topics.map((topic) => [found.get(topic)?.id, found.get(topic)?.partitionsCount]).join();
     if ((layout ??= now) !== now) end(new Error('a topic has got more partitions, or was made again'));
   };
+  // The client keeps the id of the first cluster that it has met.
+  let cluster = '';
+  watchAnswers(consumer, request, 'Metadata', ({ clusterId }) => (cluster = clusterId ?? ''));
   return {
     async committed(partitions) {
       await checkLayout();
@@ -342,8 +356,8 @@ function memberOf(consumer: Consumer, request: KafkaJoin, isIncremental: boolean
       const options = { topics: [...wanted], forceUpdate: true, autocreateTopics: false, retries: 0 };
       const found = [...(await consumer.metadata(options)).topics];
       // For a server without ids the client has the name, or zeros.
-      return new Map(
-        found.flatMap(([name, { id }]) => (id === name || /^[0-]+$/.test(id) ? [] : [[name, id]])),
+      return found.flatMap(([topic, { id }]) =>
+        id === topic || /^[0-]+$/.test(id) ? [] : { cluster, topic, id },
       );
     },
     join: () =>

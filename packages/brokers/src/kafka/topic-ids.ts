@@ -1,5 +1,6 @@
 // KafkaJS knows no version of the request Metadata that has the ids of topics, so this sends version 10 over its connections.
 // The format is in https://kafka.apache.org/protocol#The_Messages_Metadata.
+import type { TopicIds } from './client.js';
 
 /** A node of the cluster as KafkaJS keeps it. */
 export interface KafkajsNode {
@@ -15,17 +16,17 @@ const ID_BYTES = 16;
 export async function readTopicIds(
   node: KafkajsNode | undefined,
   topics: readonly string[],
-): Promise<ReadonlyMap<string, string>> {
+): Promise<TopicIds> {
   // A request would open the connection again, and nobody would close it.
-  if (node?.isConnected() !== true) return new Map();
-  if ((node.versions?.[METADATA.apiKey]?.maxVersion ?? 0) < METADATA.apiVersion) return new Map();
+  if (node?.isConnected() !== true) return [];
+  if ((node.versions?.[METADATA.apiKey]?.maxVersion ?? 0) < METADATA.apiVersion) return [];
   const buffer = requestFor(topics);
   const ids = await node.connectionPool.send({
     // KafkaJS takes whatever has these two fields for one of its encoders.
     request: { ...METADATA, encode: () => ({ buf: buffer, buffer }) },
     response: { decode: idsIn, parse: (decoded: unknown) => decoded },
   });
-  return ids as ReadonlyMap<string, string>;
+  return ids as TopicIds;
 }
 
 const varintOf = (n: number): number[] => (n < 0x80 ? [n] : [(n & 0x7f) | 0x80, ...varintOf(n >>> 7)]);
@@ -39,7 +40,7 @@ function requestFor(topics: readonly string[]): Buffer {
   return Buffer.from([noTags, ...varintOf(topics.length + 1), ...entries, ...noFlags, noTags]);
 }
 
-function idsIn(answer: Buffer): ReadonlyMap<string, string> {
+function idsIn(answer: Buffer): TopicIds {
   let at = 0;
   const take = (bytes: number): Buffer => answer.subarray(at, (at += bytes));
   const varint = (): number => {
@@ -68,14 +69,16 @@ function idsIn(answer: Buffer): ReadonlyMap<string, string> {
     take(14); // error, index, leader, epoch
     for (let lists = 3; lists > 0; lists--) take(4 * length()); // replicas: all, in sync, offline
   };
-  const ids = new Map<string, string>();
+  const ids: TopicIds[number][] = [];
   skipTags();
   take(4); // throttle time
   each(skipNode);
-  take(length() + 4); // cluster, controller
+  const cluster = take(length()).toString();
+  take(4); // controller
   each(() => {
     const [error, name, id] = [take(2).readInt16BE(), take(length()), take(ID_BYTES)];
-    if (error === 0 && id.some(Boolean)) ids.set(name.toString(), id.toString('hex'));
+    if (error === 0 && id.some(Boolean))
+      ids.push({ cluster, topic: name.toString(), id: id.toString('hex') });
     take(1); // is internal
     each(skipPartition);
     take(4); // authorized operations

@@ -30,7 +30,7 @@ async function idOf(topic: string): Promise<Buffer> {
   });
   try {
     await Promise.all([member.join(), joined.promise]);
-    return Buffer.from((await member.topicIds?.([topic]))?.get(topic) ?? 'none', 'hex');
+    return Buffer.from((await member.topicIds?.([topic]))?.[0]?.id ?? 'none', 'hex');
   } finally {
     await member.leave();
   }

@@ -91,7 +91,7 @@ describe.concurrent.each(VARIANTS)('%s reads the new topic from its start', (var
   });
 
   it('or says that it could not, when the server refuses to set the group back at first', async (context) => {
-    const { subscribe, send, hold, refuseLaterCommits, replace, expectAllNew, errors } = await scene(
+    const { subscribe, send, hold, refuseLaterCommits, replace, expectAllNew, got, errors } = await scene(
       variant,
       context,
     );
@@ -100,10 +100,11 @@ describe.concurrent.each(VARIANTS)('%s reads the new topic from its start', (var
     refuseLaterCommits(1);
     await subscribe();
     await replace();
-    // This client takes the refusal for the end of its membership, and gives the partition up.
-    if (variant === 'platformatic-classic')
-      await context.expect.poll(() => errors.join()).toContain("reset the group's offsets");
-    else await expectAllNew();
+    // In the classic protocol, a client may take the refusal for the end of its membership, and give the partition up.
+    const hasToldOperator = () =>
+      !variant.endsWith('consumer') && errors.join().includes("reset the group's offsets");
+    await context.expect.poll(() => hasToldOperator() || got.includes(10)).toBe(true);
+    if (!hasToldOperator()) await expectAllNew();
   });
 
   it('when a later commit arrives in it, and another partition is idle', async (context) => {
