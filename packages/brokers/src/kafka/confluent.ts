@@ -82,7 +82,8 @@ const WARNING = 4;
 const CONNECT_ONCE = { retry: { retries: 0 } };
 /** The delay between a member's attempts to connect. By default it may grow to 30 seconds, and a short outage would cost the lease. */
 const RECONNECT_MS = 1_000;
-
+/** The request for the topics' ids queues behind an empty fetch, and a close waits for up to two such requests. */
+const SHORT_FETCH_WAIT_MS = 200;
 /** The id of all topics on a server before Kafka 2.8. */
 const NO_ID = 'A'.repeat(22);
 
@@ -149,6 +150,7 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     kafkaJS: {
       ...CONNECT_ONCE,
       ...groupSettings(request),
+      maxWaitTimeInMs: SHORT_FETCH_WAIT_MS,
       ...(isClassic && sessionSettings(request)),
       fromBeginning: true,
       autoCommit: false,

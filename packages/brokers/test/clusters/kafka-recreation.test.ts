@@ -65,14 +65,14 @@ async function scene(variant: string, { expect, onTestFinished }: TestContext, w
     untilCommitted: (...offsets: string[]) => expect.poll(committed, { interval: 250 }).toEqual(offsets),
     hold: (what: typeof holds) => (holds = what),
     refuseLaterCommits: (count: number) => (refusals = count),
-    async replace() {
+    replace: async () => {
       await held.promise;
       await operator.remove(topic);
       await operator.create(topic, width);
       await send(NEW);
       replaced.resolve();
     },
-    async expectAllNew() {
+    expectAllNew: async () => {
       await expect.poll(() => got.slice(-NEW.length)).toEqual(NEW);
       await expect.poll(() => errors.join()).toContain('MESSAGES_LOST');
     },
