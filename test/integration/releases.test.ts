@@ -13,6 +13,12 @@ import { mongoServiceStore } from '../releases/stores/mongodb-service.js';
 const redis = await isolated('redis', { settings: { appendonly: 'yes', appendfsync: 'no' } });
 afterAll(() => redis.stop());
 
+/** The oldest data passes through every migration, and the newest two have every store. The job `upgrade/stored-data` opens all. */
+function isOpened(release: string): boolean {
+  const format = Number.parseInt(release);
+  return process.env['TEST_TIER'] !== 'slow' || format === 1 || format >= releases().length - 1;
+}
+
 describe.each(releases())('data of release %s', (release) => {
   const folder = join(GOLDEN, release);
 
@@ -24,7 +30,7 @@ describe.each(releases())('data of release %s', (release) => {
     );
   });
 
-  test.for(storesOf(release))('$name opens whole and goes on', async (store) => {
+  test.for(isOpened(release) ? storesOf(release) : [])('$name opens whole and goes on', async (store) => {
     await read(store, loadSaved(folder, store), { redisUrl: redis.url });
   });
 });

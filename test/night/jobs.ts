@@ -64,6 +64,9 @@ const EVERY_NIGHT = jobsOf('servers', {
   // Copies of MySQL through crashes, failovers and a transaction of a million rows.
   'mysql-outages':
     'TEST_TIER=night npm test -- packages/table-sync/test/integration/mysql-source-outages.test.ts',
+  // Every way to copy tables between every pair of servers.
+  copies:
+    'npm test -- packages/table-sync/test/integration/copies-values.test.ts packages/table-sync/test/integration/copy-keys.test.ts',
   // The matrix with its slow rows, refused accounts on brokers and etcd, and a table of the times.
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 });

@@ -1,4 +1,4 @@
-// Every way to copy tables, from and into both kinds of server, behind one call. A new way to copy belongs in `MEMBERS`.
+// Every way to copy tables, from and into both kinds of server, behind one call. A new way to copy belongs in `PATHS`.
 import { errorCode } from '@quorate/runtime';
 import { migrate, type SqlRow } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
@@ -35,11 +35,17 @@ export interface Member {
 const SERVERS = ['postgres', 'mysql'] as const;
 const PATHS = ['load', 'changes', 'reload', 'watermark', 'reconcile', 'command'] as const;
 
-export const MEMBERS: readonly Member[] = SERVERS.flatMap((from) =>
+const ALL_MEMBERS: readonly Member[] = SERVERS.flatMap((from) =>
   SERVERS.flatMap((to) =>
     PATHS.map((path, at) => ({ name: `${path} from ${from} to ${to}`, path, from, to, isLog: at < 3 })),
   ),
 );
+
+/** The slow tier has each way on one pair of servers, and the command on all four. The night's job `copies` has all. */
+export const MEMBERS = ALL_MEMBERS.filter(({ path, from, to }) => {
+  const pair = 2 * SERVERS.indexOf(from) + SERVERS.indexOf(to);
+  return process.env['TEST_TIER'] !== 'slow' || path === 'command' || PATHS.indexOf(path) % 4 === pair;
+});
 
 export interface Ends {
   readonly source: Place;
