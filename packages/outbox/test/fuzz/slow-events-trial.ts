@@ -8,6 +8,7 @@ import { numbers, PATIENT, quickRuntime, type Stage } from '../stores/stage.js';
 import { expect } from 'vitest';
 
 const TOPICS = ['paid', 'refunded', 'batched'];
+const HOUR_MS = 3_600_000;
 type Event = TopicMessage<string, unknown>;
 
 /** Runs one history, and throws if it breaks a rule. Returns the number of calls that passed their limit. */
@@ -58,7 +59,8 @@ export async function slowEventsTrial(seed: number, stage: Stage): Promise<numbe
   };
   const relay = stage.relay(handlers, {
     runtime: quickRuntime,
-    leaseMs: 3_600_000,
+    leaseMs: HOUR_MS,
+    timeoutMs: HOUR_MS,
     pollMs: 5_000,
     backoff: { minMs: 5, maxMs: 20 },
   });
@@ -68,7 +70,9 @@ export async function slowEventsTrial(seed: number, stage: Stage): Promise<numbe
     await sleep(systemRuntime, pick(0, 100));
   }
   await expect.poll(() => stage.status(), PATIENT).toMatchObject({ pending: 0, dead: 0 });
-  await relay.close();
+  // The default would end after 58 real milliseconds. A relay that has not left by then keeps later tests waiting for its lease.
+  await relay.close({ drainMs: HOUR_MS });
+  expect(await stage.status()).toMatchObject({ leasedPartitions: 0 });
 
   const payloadsOf = (events: readonly (Event | (typeof sent)[number])[], line: string): unknown[] =>
     events.filter((event) => lineOf(event) === line).map(({ payload }) => payload);

@@ -87,7 +87,10 @@ export class Stage {
   }
 }
 
-/** Timers run a hundred times as fast, so that a default time limit passes beside a real server. Give a relay a lease of an hour. */
+/**
+ * Timers run a hundred times as fast, so that a default time limit passes beside a real server.
+ * Give a relay an hour for its lease, its statements and its close.
+ */
 export const quickRuntime: Runtime = {
   now: () => systemRuntime.now(),
   monotonic: () => 100 * systemRuntime.monotonic(),
