@@ -79,12 +79,8 @@ const KEEPERS: Record<string, (pool: Pool, other: SqlDatabase) => Promise<unknow
   alone: () => Promise.resolve(),
   async 'beside a session lock, a log, a listener and a migration'(pool, other) {
     const { db } = pool;
-    const locks = createLocks((db.dialect === 'postgres' ? sessionLockBackend : namedLockBackend)(db));
-    onTestFinished(() => locks.close());
-    await locks.using(newName(), () => undefined);
-    const log = createSqlLog({ database: db, name: newName() });
-    onTestFinished(() => log.close());
-    await log.load();
+    await takeSessionLock(db);
+    await loadLog(db);
     if ('listener' in pool) {
       const listener = pool.listener();
       onTestFinished(() => listener.close());
@@ -96,6 +92,18 @@ const KEEPERS: Record<string, (pool: Pool, other: SqlDatabase) => Promise<unknow
     for (const kept of [await keep(), await keep()]) onTestFinished(() => kept.release());
   },
 };
+
+async function takeSessionLock(db: SqlDatabase) {
+  const locks = createLocks((db.dialect === 'postgres' ? sessionLockBackend : namedLockBackend)(db));
+  onTestFinished(() => locks.close());
+  await locks.using(newName(), () => undefined);
+}
+
+async function loadLog(db: SqlDatabase) {
+  const log = createSqlLog({ database: db, name: newName() });
+  onTestFinished(() => log.close());
+  await log.load();
+}
 
 /** Begins a migration that waits for a row until the test ends. */
 async function beginMigration(db: SqlDatabase, other: SqlDatabase) {
@@ -303,6 +311,15 @@ function crowd(read: () => Promise<unknown>) {
   return { work, seen };
 }
 
+/** Each begins to keep a connection while this many handlers are at work, and resolves when it has it. */
+const LATECOMERS: Record<string, [number, (db: SqlDatabase, other: SqlDatabase) => Promise<unknown>]> = {
+  'the first session lock': [9, takeSessionLock],
+  'a log': [9, loadLog],
+  'a migration': [9, beginMigration],
+  // The migration gets the last usual connection. After a second, it asks for another one.
+  'the watch of a migration': [8, beginMigration],
+};
+
 describe.each(Object.entries(DRIVERS))('a default pool of %s', (driver, open) => {
   let fresh: Awaited<ReturnType<typeof freshDatabase>>;
   let other: Pool;
@@ -338,4 +355,26 @@ describe.each(Object.entries(DRIVERS))('a default pool of %s', (driver, open) =>
       PATIENT.timeout,
     );
   });
+
+  it.each(Object.entries(LATECOMERS))(
+    'is not jammed when %s begins beside handlers that have yet to read',
+    async (_, [handlers, keep]) => {
+      const pool = open(fresh.url);
+      onTestFinished(() => pool.end());
+      const [inbox, mayRead] = [createInbox({ consumer: newName() }), deferred()];
+      let begun = 0;
+      const work = async () => {
+        begun++;
+        await mayRead.promise;
+        await pool.read();
+      };
+      const handled = CALLS.slice(0, handlers).map((at) => inbox.transaction(pool.db, `m${at}`, work));
+      await expect.poll(() => begun, PATIENT).toBe(handlers);
+      const kept = keep(pool.db, other.db);
+      await sleep(systemRuntime, 1_500);
+      mayRead.resolve();
+      await Promise.all([...handled, kept]);
+    },
+    PATIENT.timeout,
+  );
 });

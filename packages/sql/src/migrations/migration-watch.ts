@@ -95,7 +95,7 @@ export async function watched<T>(
           await sleep(runtime, timeoutMs / 3, { signal: turn.signal });
         }
       },
-      keptForGood({ signal: turn.signal }),
+      keptForGood({ signal: turn.signal }, { isOptional: true }),
     );
 
   const startLooking = (): Loop =>

@@ -11,7 +11,8 @@
  * A direct call, such as `atomic`, must not wait behind a backlog of handlers. Such calls go first until they have half of the places.
  * A direct call takes the last connection if the other transactions have stalled.
  *
- * The connections that Quorate keeps for good do not count towards the pool's size. For those of the application, see `pool-admission.ts`.
+ * The connections that Quorate keeps for good do not count towards the pool's size. Each begins by waiting for a place, so that it
+ * is not the free one. For those of the application, see `pool-admission.ts`.
  *
  * Every place is a connection that the user's pool has given out. A spare connection may have other privileges.
  *
@@ -47,7 +48,7 @@ export function aroundUserCode<Options extends object>(options: Options, user?: 
 /** The user of direct calls. No topic has this name. */
 const DIRECT = '\0direct';
 
-/** The value under {@link RUNS_USER_CODE}. */
+/** The value under {@link RUNS_USER_CODE} or {@link KEPT}. */
 interface Terms {
   readonly user?: string | undefined;
   /** For a direct call: the other transactions count as stalled after this long. */
@@ -67,9 +68,19 @@ export function runsUserCode(options: object): boolean {
 
 const KEPT = Symbol.for('@quorate/sql#keptForGood');
 
-/** The options for a session or transaction of ours that keeps its connection for as long as its part runs. */
-export function keptForGood<const Options extends object>(options: Options): Options {
-  return { ...options, [KEPT]: true };
+/** The user of such a connection. It goes ahead of all outer transactions, and takes the last connection as a direct call does. */
+const KEEPER = '\0keeper';
+
+/**
+ * The options for a session or transaction of ours that keeps its connection for as long as its part runs. One that `isOptional`
+ * waits in line with the handlers, and never takes the last connection.
+ */
+export function keptForGood<const Options extends object>(
+  options: Options,
+  { isOptional = false } = {},
+): Options {
+  const terms: Terms = { user: isOptional ? undefined : KEEPER };
+  return { ...options, [KEPT]: terms };
 }
 
 /** Marks a session that only measures the wait for a connection. */
@@ -160,7 +171,7 @@ class Places {
   ): Promise<() => void> {
     const within = openEnclosing().filter(({ places }) => places === this);
     const waiter: Waiter = { admitted: deferred(), within, needsPlace, user, stallMs, hasPlace: false };
-    const queue = within.length > 0 ? this.#nested : this.#outer;
+    const queue = within.length > 0 || user === KEEPER ? this.#nested : this.#outer;
     const leave = (): void => {
       queue.delete(waiter);
       this.#direct.delete(waiter);
@@ -198,7 +209,7 @@ class Places {
       if (!waiter.needsPlace && this.#taken < size) this.#give(waiter, this.#nested);
     for (const waiter of this.#nested) {
       if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
-      this.#give(waiter, this.#nested);
+      if (this.#taken < usual || waiter.within.length > 0) this.#give(waiter, this.#nested);
     }
     // While a usual place is free, no nested call waits.
     for (const waiter of this.#direct) {
@@ -218,14 +229,14 @@ class Places {
   #lendLast(usual: number, size: number): void {
     this.#stall?.cancel();
     this.#stall = undefined;
-    const nested = [...this.#nested].find(({ user }) => user === DIRECT);
+    const nested = [...this.#nested].find(({ user }) => user === DIRECT || user === KEEPER);
     const [first] = nested === undefined ? this.#direct : [nested];
     const isBesideOthers = (this.#takenBy.get(DIRECT) ?? 0) > 0;
     if (first === undefined || this.#taken >= size || this.#taken < usual) return;
     // The other direct calls may be branches of its own transaction, which wait for it.
     const dueMs = isBesideOthers
       ? this.#anyMovedMs + first.stallMs
-      : this.#movedMs + (nested === undefined ? first.stallMs : NESTED_STALL_MS);
+      : this.#movedMs + (first.within.length === 0 ? first.stallMs : NESTED_STALL_MS);
     const leftMs = dueMs - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
     else this.#give(first, nested === undefined ? this.#outer : this.#nested);
@@ -247,6 +258,8 @@ class Places {
 
   #count({ user }: Waiter, change: number): void {
     this.#taken += change;
+    // Each migration of a set is a keeper, and must not wait for a stall once more.
+    if (user === KEEPER) return;
     this.#anyMovedMs = this.#runtime.monotonic();
     if (user !== DIRECT) this.#movedMs = this.#anyMovedMs;
     if (user !== undefined) this.#takenBy.set(user, (this.#takenBy.get(user) ?? 0) + change);
@@ -334,19 +347,25 @@ export class PoolShare {
 
   /** {@link plain}, which counts the connection if the options come from {@link keptForGood}. */
   plainFor(options: object): SessionSource {
-    const [plain, state] = [this.plain, this.#state];
-    if (state === undefined || !(KEPT in options)) return plain;
+    const [source, places, state] = [this.#source, this.#places, this.#state];
+    const terms = (options as { readonly [KEPT]?: Terms })[KEPT];
+    if (places === undefined || state === undefined || terms === undefined) return this.plain;
     const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
-      const session = await plain.acquire(signal);
-      state.kept++;
-      const release = (broken?: Error): void => {
-        state.kept--;
-        session.release(broken);
-        (this.#places as Partial<Places>).resized?.();
-      };
-      return withRelease(session, release);
+      const leave = await places.enter(true, signal, terms.user);
+      try {
+        const session = await source.acquire(signal);
+        state.kept++;
+        const release = (broken?: Error): void => {
+          state.kept--;
+          session.release(broken);
+          (places as Partial<Places>).resized?.();
+        };
+        return withRelease(session, release);
+      } finally {
+        leave();
+      }
     };
-    return { dialect: plain.dialect, acquire };
+    return { dialect: source.dialect, acquire };
   }
 
   /** The source and the work of one transaction or session around the user's code. Those that `work` begins are nested. */

@@ -3,7 +3,7 @@ import { deferred } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type DatabaseOptions, inSchema, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, workLimits, workTransaction } from '@quorate/sql/internal';
+import { boundedDatabase, keptForGood, workLimits, workTransaction } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
@@ -149,6 +149,57 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
       return nested;
     });
     expect(await Promise.all([reader, caller])).toEqual([1, 1]);
+  });
+
+  /** Two transactions take the usual places, and a third waits. Each goes on with `rest` when its gate opens. */
+  async function fill(db: SqlDatabase, rest = (): Promise<unknown> => Promise.resolve()) {
+    const gates = [deferred(), deferred(), deferred()];
+    const begun: string[] = [];
+    const all = gates.map(({ promise }) =>
+      workTransaction(db, limits, () => (begun.push('work'), promise.then(rest))),
+    );
+    await expect.poll(() => begun.length, PATIENT).toBe(2);
+    const keep = (isOptional = false) =>
+      db.session(() => Promise.resolve(begun.push('kept')), keptForGood({}, { isOptional }));
+    const end = () => (gates.forEach(({ resolve }) => resolve()), Promise.all(all));
+    return { gates, begun, keep, end };
+  }
+
+  it('a connection that is kept for good gets the next place, ahead of waiting work', async () => {
+    const db = (await stage()).database();
+    const { gates, begun, keep, end } = await fill(db);
+    const kept = keep();
+    for (let trip = 0; trip < 20; trip++) await db.query('select 1');
+    expect(begun).toHaveLength(2);
+    // The waiting work would keep this place until the end.
+    gates[0]?.resolve();
+    await kept;
+    await end();
+  });
+
+  it('such connections take the last one after one stall of two seconds, unless they are optional', async () => {
+    const { runtime, database } = await stage();
+    const { begun, keep, end } = await fill(database());
+    const [optional, needed] = [keep(true), keep()];
+    await runtime.advance(1_999);
+    for (let trip = 0; trip < 20; trip++) await database().query('select 1');
+    expect(begun).toHaveLength(2);
+    await runtime.advance(1);
+    await needed;
+    await keep();
+    await runtime.advance(10_000);
+    for (let trip = 0; trip < 20; trip++) await database().query('select 1');
+    expect(begun).toEqual(['work', 'work', 'kept', 'kept']);
+    await Promise.all([end(), optional]);
+  });
+
+  it('nested work gets the last connection before such a connection does', async () => {
+    const db = (await stage()).database();
+    const { begun, keep, end } = await fill(db, () =>
+      workTransaction(db, limits, () => Promise.resolve(begun.push('nested'))),
+    );
+    await Promise.all([keep(), end()]);
+    expect(begun[2]).toBe('nested');
   });
 });
 
