@@ -48,22 +48,25 @@ export async function lockLog({ database, name, runtime, timeoutMs, report }: Lo
   let wasHeld = false;
 
   const hold = ({ signal, stopping, progress }: Turn): Promise<number> =>
-    database.session(async (connection) => {
-      await checkOwnSession(database, connection);
-      await connection.query(limit.replace('{seconds}', String(Math.ceil(timeoutMs / 1_000))));
-      const { rows } = await connection.query<{ locked: unknown }>(lock, values);
-      if (Number(rows[0]?.locked) !== 1) throw new StorageLockedError(`the log ${name}`);
-      wasHeld = true;
-      first.resolve();
-      while (!stopping.aborted) {
-        await connection.query('select 1');
-        progress();
-        await sleep(runtime, timeoutMs / 3, { signal: stopping, keepAlive: false }).catch(() => undefined);
-      }
-      await connection.query(unlock, values);
-      await connection.query(unlimit);
-      return 0;
-    }, keptForGood({ signal }));
+    database.session(
+      async (connection) => {
+        await checkOwnSession(database, connection);
+        await connection.query(limit.replace('{seconds}', String(Math.ceil(timeoutMs / 1_000))));
+        const { rows } = await connection.query<{ locked: unknown }>(lock, values);
+        if (Number(rows[0]?.locked) !== 1) throw new StorageLockedError(`the log ${name}`);
+        wasHeld = true;
+        first.resolve();
+        while (!stopping.aborted) {
+          await connection.query('select 1');
+          progress();
+          await sleep(runtime, timeoutMs / 3, { signal: stopping, keepAlive: false }).catch(() => undefined);
+        }
+        await connection.query(unlock, values);
+        await connection.query(unlimit);
+        return 0;
+      },
+      keptForGood({ signal }, timeoutMs),
+    );
 
   const loop = startLoop({
     runtime,

@@ -191,7 +191,7 @@ export class PinnedSession {
           connection.resolve(session);
           await done.promise;
         },
-        keptForGood({ signal: lost.signal, onLost }),
+        keptForGood({ signal: lost.signal, onLost }, this.#timeoutMs),
       )
       .catch(onLost);
     const open: OpenSession = { connection, done, lost, over, idleMs: 0, waits: new Set() };

@@ -217,11 +217,14 @@ async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run, ran: nu
           return migrateNext(db, tx, { ...set, signal, aside });
         },
         // Commits of another process that happened during the wait for the lock must be visible.
-        keptForGood({
-          isolation: 'read committed',
-          signal,
-          idleTimeoutMs: Math.max(set.timeoutMs, MIN_IDLE_MS),
-        }),
+        keptForGood(
+          {
+            isolation: 'read committed',
+            signal,
+            idleTimeoutMs: Math.max(set.timeoutMs, MIN_IDLE_MS),
+          },
+          set.timeoutMs,
+        ),
       ),
     );
     if (next === undefined) return;
@@ -317,45 +320,51 @@ function migrateInSteps(
   migration: PreparedMigration,
 ): Promise<boolean> {
   return watched(db, set, ({ signal, follow }) =>
-    db.session(async (connection) => {
-      await checkOwnSession(db, connection, { runtime: set.runtime, signal });
-      await follow(connection);
-      const pauses = backoff(set.runtime, BUSY);
-      while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
-        await sleep(set.runtime, pauses.nextMs(), { signal });
-      await allowUnfinished(connection, set);
-      if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
-      const applied = await readApplied(connection, set);
-      const pending = pendingMigrations(set.name, set.migrations, applied).some(
-        ({ id }) => id === migration.id,
-      );
-      if (pending) await runSteps(connection, set, migration, applied);
-      if (set.searchPath !== undefined) await connection.query('reset search_path');
-      await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
-      return pending;
-    }, keptForGood({ signal })),
+    db.session(
+      async (connection) => {
+        await checkOwnSession(db, connection, { runtime: set.runtime, signal });
+        await follow(connection);
+        const pauses = backoff(set.runtime, BUSY);
+        while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
+          await sleep(set.runtime, pauses.nextMs(), { signal });
+        await allowUnfinished(connection, set);
+        if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied).some(
+          ({ id }) => id === migration.id,
+        );
+        if (pending) await runSteps(connection, set, migration, applied);
+        if (set.searchPath !== undefined) await connection.query('reset search_path');
+        await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
+        return pending;
+      },
+      keptForGood({ signal }, set.timeoutMs),
+    ),
   );
 }
 
 /** The lock and the progress belong to one connection; should it be lost or given up, the lock goes with it. */
 function migrateMysql(db: SqlDatabase<Dialect>, set: Run, ran: number[]): Promise<void> {
   return watched(db, set, ({ signal, follow }) =>
-    databaseOption('db', db, 'mysql').session(async (connection) => {
-      await follow(connection);
-      await getMysqlLock(connection);
-      await connection.query(set.createTable);
-      const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
-      const applied = await readApplied(connection, set);
-      const pending = pendingMigrations(set.name, set.migrations, applied);
-      if (set.isOurs) await connection.query(MYSQL_LIMITS.set);
-      for (const migration of pending) {
-        await runSteps(connection, set, migration, applied, lease);
-        ran.push(migration.id);
-      }
-      if (set.isOurs) await connection.query(MYSQL_LIMITS.restore);
-      await lease?.release();
-      await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
-    }, keptForGood({ signal })),
+    databaseOption('db', db, 'mysql').session(
+      async (connection) => {
+        await follow(connection);
+        await getMysqlLock(connection);
+        await connection.query(set.createTable);
+        const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied);
+        if (set.isOurs) await connection.query(MYSQL_LIMITS.set);
+        for (const migration of pending) {
+          await runSteps(connection, set, migration, applied, lease);
+          ran.push(migration.id);
+        }
+        if (set.isOurs) await connection.query(MYSQL_LIMITS.restore);
+        await lease?.release();
+        await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
+      },
+      keptForGood({ signal }, set.timeoutMs),
+    ),
   );
 }
 

@@ -95,7 +95,7 @@ export async function watched<T>(
           await sleep(runtime, timeoutMs / 3, { signal: turn.signal });
         }
       },
-      keptForGood({ signal: turn.signal }, { isOptional: true }),
+      keptForGood({ signal: turn.signal }),
     );
 
   const startLooking = (): Loop =>

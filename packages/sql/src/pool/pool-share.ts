@@ -11,8 +11,8 @@
  * A direct call, such as `atomic`, must not wait behind a backlog of handlers. Such calls go first until they have half of the places.
  * A direct call takes the last connection if the other transactions have stalled.
  *
- * The connections that Quorate keeps for good do not count towards the pool's size. Each begins by waiting for a place, so that it
- * is not the free one. For those of the application, see `pool-admission.ts`.
+ * The connections that Quorate keeps for good do not count towards the pool's size. Each begins by waiting for a place, ahead of
+ * the outer transactions, so that it is not the free one. For those of the application, see `pool-admission.ts`.
  *
  * Every place is a connection that the user's pool has given out. A spare connection may have other privileges.
  *
@@ -48,17 +48,24 @@ export function aroundUserCode<Options extends object>(options: Options, user?: 
 /** The user of direct calls. No topic has this name. */
 const DIRECT = '\0direct';
 
+/** The user of a connection that is about to be kept for good. */
+const KEEPER = '\0keeper';
+
 /** The value under {@link RUNS_USER_CODE} or {@link KEPT}. */
 interface Terms {
   readonly user?: string | undefined;
-  /** For a direct call: the other transactions count as stalled after this long. */
+  /** For a direct call or a keeper: the other transactions count as stalled after this long. */
   readonly stallMs?: number;
 }
 
 /** {@link aroundUserCode} for a call that the application makes itself, and waits for. Most of `timeoutMs` is left for its work. */
 export function aroundDirectCall<Options extends object>(options: Options, timeoutMs = Infinity): Options {
-  const terms: Terms = { user: DIRECT, stallMs: Math.min(STALL_MS, timeoutMs / 5) };
+  const terms: Terms = { user: DIRECT, stallMs: stallWithin(timeoutMs) };
   return { ...options, [RUNS_USER_CODE]: terms };
+}
+
+function stallWithin(timeoutMs: number): number {
+  return Math.min(STALL_MS, timeoutMs / 5);
 }
 
 /** Whether the options come from {@link aroundUserCode}. */
@@ -68,18 +75,12 @@ export function runsUserCode(options: object): boolean {
 
 const KEPT = Symbol.for('@quorate/sql#keptForGood');
 
-/** The user of such a connection. It goes ahead of all outer transactions, and takes the last connection as a direct call does. */
-const KEEPER = '\0keeper';
-
 /**
- * The options for a session or transaction of ours that keeps its connection for as long as its part runs. One that `isOptional`
- * waits in line with the handlers, and never takes the last connection.
+ * The options for a session or transaction of ours that keeps its connection for as long as its part runs. With `timeoutMs`, it takes
+ * the last connection as a direct call does, since the other transactions may be waiting for that part.
  */
-export function keptForGood<const Options extends object>(
-  options: Options,
-  { isOptional = false } = {},
-): Options {
-  const terms: Terms = { user: isOptional ? undefined : KEEPER };
+export function keptForGood<const Options extends object>(options: Options, timeoutMs?: number): Options {
+  const terms: Terms = timeoutMs === undefined ? {} : { stallMs: stallWithin(timeoutMs) };
   return { ...options, [KEPT]: terms };
 }
 
@@ -140,6 +141,7 @@ class Places {
   /** Each in the order of arrival. */
   readonly #outer = new Set<Waiter>();
   readonly #nested = new Set<Waiter>();
+  readonly #keepers = new Set<Waiter>();
   /** The number of places that each named user has. */
   readonly #takenBy = new Map<string | undefined, number>();
   /** The direct calls among the waiters. */
@@ -171,7 +173,7 @@ class Places {
   ): Promise<() => void> {
     const within = openEnclosing().filter(({ places }) => places === this);
     const waiter: Waiter = { admitted: deferred(), within, needsPlace, user, stallMs, hasPlace: false };
-    const queue = within.length > 0 || user === KEEPER ? this.#nested : this.#outer;
+    const queue = this.#queueOf(waiter);
     const leave = (): void => {
       queue.delete(waiter);
       this.#direct.delete(waiter);
@@ -198,6 +200,11 @@ class Places {
     this.#admit();
   }
 
+  #queueOf({ user, within }: Waiter): Set<Waiter> {
+    if (user === KEEPER) return this.#keepers;
+    return within.length > 0 ? this.#nested : this.#outer;
+  }
+
   #size(): number {
     return limitOf(this.#poolSize() ?? 0);
   }
@@ -205,41 +212,44 @@ class Places {
   #admit(): void {
     const size = this.#size();
     const usual = size < LEAST_SIZE ? size : size - 1;
-    for (const waiter of this.#nested)
-      if (!waiter.needsPlace && this.#taken < size) this.#give(waiter, this.#nested);
+    for (const waiter of this.#nested) if (!waiter.needsPlace && this.#taken < size) this.#give(waiter);
     for (const waiter of this.#nested) {
       if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
-      if (this.#taken < usual || waiter.within.length > 0) this.#give(waiter, this.#nested);
+      this.#give(waiter);
     }
+    for (const waiter of this.#keepers) if (this.#taken < usual) this.#give(waiter);
     // While a usual place is free, no nested call waits.
     for (const waiter of this.#direct) {
       if (this.#taken >= usual || (this.#takenBy.get(DIRECT) ?? 0) >= usual / 2) break;
-      this.#give(waiter, this.#outer);
+      this.#give(waiter);
     }
     for (const waiter of this.#outer) {
       if (this.#taken >= usual) break;
       if (usual < LEAST_SIZE || waiter.user === DIRECT || (this.#takenBy.get(waiter.user) ?? 0) < usual - 1)
-        this.#give(waiter, this.#outer);
+        this.#give(waiter);
     }
     this.#lendLast(usual, size);
     this.#watchJam(this.#taken >= size && this.#allWait());
   }
 
-  /** Gives the last connection to a direct call, now or once the others have stalled. The usual places must be given out first. */
+  /** Gives the last connection to a direct call or a keeper, now or once the others have stalled. The usual places must be given out first. */
   #lendLast(usual: number, size: number): void {
     this.#stall?.cancel();
     this.#stall = undefined;
-    const nested = [...this.#nested].find(({ user }) => user === DIRECT || user === KEEPER);
-    const [first] = nested === undefined ? this.#direct : [nested];
+    if (this.#taken >= size || this.#taken < usual) return;
+    const nested = [...this.#nested].find(({ user }) => user === DIRECT);
+    let [first] = nested === undefined ? this.#direct : [nested];
     const isBesideOthers = (this.#takenBy.get(DIRECT) ?? 0) > 0;
-    if (first === undefined || this.#taken >= size || this.#taken < usual) return;
     // The other direct calls may be branches of its own transaction, which wait for it.
-    const dueMs = isBesideOthers
-      ? this.#anyMovedMs + first.stallMs
-      : this.#movedMs + (first.within.length === 0 ? first.stallMs : NESTED_STALL_MS);
-    const leftMs = dueMs - this.#runtime.monotonic();
+    const dueMs = (waiter: Waiter): number =>
+      isBesideOthers
+        ? this.#anyMovedMs + waiter.stallMs
+        : this.#movedMs + (waiter === nested ? NESTED_STALL_MS : waiter.stallMs);
+    for (const keeper of this.#keepers) if (dueMs(keeper) < (first ? dueMs(first) : Infinity)) first = keeper;
+    if (first === undefined) return;
+    const leftMs = dueMs(first) - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
-    else this.#give(first, nested === undefined ? this.#outer : this.#nested);
+    else this.#give(first);
   }
 
   /** Whether the work of every transaction with a place has a call that waits here. */
@@ -248,8 +258,8 @@ class Places {
     return new Set(waiting).size >= this.#taken;
   }
 
-  #give(waiter: Waiter, queue: Set<Waiter>): void {
-    queue.delete(waiter);
+  #give(waiter: Waiter): void {
+    this.#queueOf(waiter).delete(waiter);
     this.#direct.delete(waiter);
     waiter.hasPlace = waiter.needsPlace;
     if (waiter.hasPlace) this.#count(waiter, 1);
@@ -258,7 +268,7 @@ class Places {
 
   #count({ user }: Waiter, change: number): void {
     this.#taken += change;
-    // Each migration of a set is a keeper, and must not wait for a stall once more.
+    // Each migration of a set is a keeper, and must not wait for the same stall once more.
     if (user === KEEPER) return;
     this.#anyMovedMs = this.#runtime.monotonic();
     if (user !== DIRECT) this.#movedMs = this.#anyMovedMs;
@@ -351,7 +361,7 @@ export class PoolShare {
     const terms = (options as { readonly [KEPT]?: Terms })[KEPT];
     if (places === undefined || state === undefined || terms === undefined) return this.plain;
     const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
-      const leave = await places.enter(true, signal, terms.user);
+      const leave = await places.enter(true, signal, KEEPER, terms.stallMs ?? Infinity);
       try {
         const session = await source.acquire(signal);
         state.kept++;

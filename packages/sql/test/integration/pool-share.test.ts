@@ -3,7 +3,13 @@ import { deferred } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type DatabaseOptions, inSchema, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, keptForGood, workLimits, workTransaction } from '@quorate/sql/internal';
+import {
+  aroundDirectCall,
+  boundedDatabase,
+  keptForGood,
+  workLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
@@ -159,8 +165,8 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
       workTransaction(db, limits, () => (begun.push('work'), promise.then(rest))),
     );
     await expect.poll(() => begun.length, PATIENT).toBe(2);
-    const keep = (isOptional = false) =>
-      db.session(() => Promise.resolve(begun.push('kept')), keptForGood({}, { isOptional }));
+    const keep = (timeoutMs?: number) =>
+      db.session(() => Promise.resolve(begun.push('kept')), keptForGood({}, timeoutMs));
     const end = () => (gates.forEach(({ resolve }) => resolve()), Promise.all(all));
     return { gates, begun, keep, end };
   }
@@ -177,20 +183,30 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     await end();
   });
 
-  it('such connections take the last one after one stall of two seconds, unless they are optional', async () => {
+  it('such connections take the last one only with a time limit, and after one stall', async () => {
     const { runtime, database } = await stage();
     const { begun, keep, end } = await fill(database());
-    const [optional, needed] = [keep(true), keep()];
-    await runtime.advance(1_999);
+    const [patient, hurried] = [keep(), keep(1_500)];
+    await runtime.advance(299);
     for (let trip = 0; trip < 20; trip++) await database().query('select 1');
     expect(begun).toHaveLength(2);
     await runtime.advance(1);
-    await needed;
-    await keep();
+    await hurried;
+    await keep(1_500);
     await runtime.advance(10_000);
     for (let trip = 0; trip < 20; trip++) await database().query('select 1');
     expect(begun).toEqual(['work', 'work', 'kept', 'kept']);
-    await Promise.all([end(), optional]);
+    await Promise.all([end(), patient]);
+  });
+
+  it('such a connection does not delay a direct call with a short time limit', async () => {
+    const { runtime, database } = await stage();
+    const { keep, end } = await fill(database());
+    const kept = keep(30_000);
+    const direct = database().transaction(() => Promise.resolve('done'), aroundDirectCall({}, 1_000));
+    await runtime.advance(200);
+    expect(await direct).toBe('done');
+    await Promise.all([end(), kept]);
   });
 
   it('nested work gets the last connection before such a connection does', async () => {
