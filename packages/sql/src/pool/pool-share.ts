@@ -12,7 +12,7 @@
  * A direct call takes the last connection if the other transactions have stalled.
  *
  * The connections that Quorate keeps for good do not count towards the pool's size. Each begins by waiting for a place, ahead of
- * the outer transactions, so that it is not the free one. For those of the application, see `pool-admission.ts`.
+ * all transactions, so that it is not the free one. For those of the application, see `pool-admission.ts`.
  *
  * Every place is a connection that the user's pool has given out. A spare connection may have other privileges.
  *
@@ -213,11 +213,11 @@ class Places {
     const size = this.#size();
     const usual = size < LEAST_SIZE ? size : size - 1;
     for (const waiter of this.#nested) if (!waiter.needsPlace && this.#taken < size) this.#give(waiter);
+    for (const waiter of this.#keepers) if (this.#taken < usual) this.#give(waiter);
     for (const waiter of this.#nested) {
       if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
       this.#give(waiter);
     }
-    for (const waiter of this.#keepers) if (this.#taken < usual) this.#give(waiter);
     // While a usual place is free, no nested call waits.
     for (const waiter of this.#direct) {
       if (this.#taken >= usual || (this.#takenBy.get(DIRECT) ?? 0) >= usual / 2) break;

@@ -183,6 +183,19 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     await end();
   });
 
+  it('such a connection also goes ahead of a backlog of nested work', async () => {
+    const db = (await stage()).database();
+    const mayEnd = deferred();
+    const begun: string[] = [];
+    const nested = () => workTransaction(db, limits, () => (begun.push('nested'), mayEnd.promise));
+    const all = workTransaction(db, limits, () => Promise.all(Array.from({ length: 20 }, nested)));
+    await expect.poll(() => begun.length, PATIENT).toBe(1);
+    const kept = db.session(() => Promise.resolve(begun.push('kept')), keptForGood({}));
+    mayEnd.resolve();
+    await Promise.all([all, kept]);
+    expect(begun.indexOf('kept')).toBeLessThan(5);
+  });
+
   it('such connections take the last one only with a time limit, and after one stall', async () => {
     const { runtime, database } = await stage();
     const { begun, keep, end } = await fill(database());
