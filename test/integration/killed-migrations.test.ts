@@ -54,17 +54,19 @@ async function killEverywhere(dialect: Dialect, stages: readonly MigrationSet[])
   }
 }
 
-describe.concurrent.each(DIALECTS)('a migration on %s', (dialect) => {
-  test.for(setsFor(dialect, sets))(
-    'of $name is killed before and after each statement, and the next start finishes it',
-    async (set) => {
-      let kills = 0;
-      for (const stages of routesOf(dialect, set)) kills += await killEverywhere(dialect, stages);
-      const statements = prepareSet(dialect, set, undefined).migrations.flatMap((one) => one.statements);
-      expect(kills).toBeGreaterThan(statements.length);
-    },
-  );
-});
+// SQLite's cases never wait, so they hold the event loop for seconds. Beside them, a driver's attempt to connect would time out.
+for (const dialect of DIALECTS)
+  describe(`a migration on ${dialect}`, { concurrent: dialect !== 'sqlite' }, () => {
+    test.for(setsFor(dialect, sets))(
+      'of $name is killed before and after each statement, and the next start finishes it',
+      async (set) => {
+        let kills = 0;
+        for (const stages of routesOf(dialect, set)) kills += await killEverywhere(dialect, stages);
+        const statements = prepareSet(dialect, set, undefined).migrations.flatMap((one) => one.statements);
+        expect(kills).toBeGreaterThan(statements.length);
+      },
+    );
+  });
 
 test("a user's own migration on MySQL is finished too", async () => {
   const scripts = [
