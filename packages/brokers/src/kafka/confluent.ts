@@ -74,6 +74,8 @@ interface ConfluentConsumer extends Consumer, HasNative {
 
 /** The code with which librdkafka announces an assignment. */
 const ASSIGN_PARTITIONS = -175;
+/** The offset by which librdkafka means the oldest record of a partition. */
+const OLDEST = -2;
 /** The codes of a client that refuses all further calls, and of the records that it drops then. */
 const FATAL: readonly unknown[] = [-150, -151, -152];
 /** The severity of syslog. */
@@ -171,6 +173,7 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       if (!isGain) handovers++;
       // The classic protocol revokes all partitions first, also those that come back.
       if (isGain || !isClassic) announce();
+      return isGain ? startsOf(partitions).catch(ended) : undefined;
     },
   } as never) as ConfluentConsumer;
   // From the answer to the last fetch. The client does not tell that it has left a position which was out of range.
@@ -242,6 +245,13 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     if (answer.some(({ topic }) => !topic))
       throw new Error('a topic is gone, or this client may not read it any more');
     return answer.map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
+  };
+  /** If its own reading of these offsets is refused, the client never fetches the partitions (confluentinc/librdkafka#5586). */
+  const startsOf = async (partitions: readonly KafkaPartition[]): Promise<Place[] | undefined> => {
+    const read = async () => (isLeaving || partitions.length === 0 ? undefined : committed(partitions));
+    // In the new protocol, the server refuses a request that crosses a rebalance.
+    const stored = await read().catch(read);
+    return stored?.map((one) => ({ ...one, offset: one.offset < 0n ? OLDEST : Number(one.offset) }));
   };
   /** The client only queues a commit. This returns an offset that the server lacks afterwards. */
   const tryCommit = async (offsets: readonly KafkaOffset[]): Promise<KafkaOffset | undefined> => {
